@@ -20,6 +20,7 @@ mod find;
 mod hello;
 mod keys;
 mod patterns;
+mod property;
 pub mod routing;
 mod row;
 pub mod scripts;
@@ -38,11 +39,12 @@ pub use find::{find, find_full, find_subcommand};
 pub use hello::{Hello, HelloReply, check_name};
 pub use keys::{Arguments, KeysError, keys};
 pub use patterns::tagged_patterns;
+pub use property::Property;
 pub use spec::{
     Argument, ArgumentKind, Begin, Categories, Category, CommandId, CommandSpec, Docs, Find, Flag,
     Flags, Group, KeyFlag, KeyFlags, KeySpec,
 };
-pub use states::{NO_DEBUGGER, NOT_DEBUGGED, debug_scripts, is_never_queued, refuse_subscriber};
+pub use states::{NO_DEBUGGER, NOT_DEBUGGED, debug_scripts, refuse_subscriber};
 pub use syntax::Syntax;
 pub use table::{COMMAND_COUNT, COMMANDS};
 pub use unknown::{is_http, unknown_command, unknown_subcommand};

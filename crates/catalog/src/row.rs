@@ -1,5 +1,6 @@
 //! The words in which the table files are written: every row is built at compile time.
 
+use crate::property::Property;
 use crate::spec::{
     Argument, ArgumentKind, Begin, Categories, Category, CommandId, CommandSpec, Docs, Find, Flag,
     Flags, Group, KeyFlag, KeyFlags, KeySpec,
@@ -19,6 +20,7 @@ pub(crate) const fn row(
         group: Group::Generic,
         arity,
         flags,
+        properties: 0,
         categories: with_implied(Categories::of(explicit), flags),
         range: (0, 0, 0),
         elements: (0, 0),
@@ -60,6 +62,14 @@ const fn with_implied(explicit: Categories, flags: Flags) -> Categories {
 }
 
 impl CommandSpec {
+    pub(crate) const fn properties(mut self, mut properties: &[Property]) -> CommandSpec {
+        while let [first, rest @ ..] = properties {
+            self.properties |= first.bit();
+            properties = rest;
+        }
+        self
+    }
+
     pub(crate) const fn elements(mut self, first: u8, step: u8) -> CommandSpec {
         self.elements = (first, step);
         self

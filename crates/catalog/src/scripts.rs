@@ -2,7 +2,7 @@
 
 use wire::resp::reply::ErrorReply;
 
-use crate::{Args, CommandSpec, Flag, block_at};
+use crate::{Args, CommandSpec, Flag, Property, block_at};
 
 pub const UNKNOWN: ErrorReply = ErrorReply::new("ERR Unknown Redis command called from script");
 pub const WRONG_ARITY: ErrorReply =
@@ -17,11 +17,6 @@ pub fn runs_script(spec: &CommandSpec) -> bool {
     spec.has(Flag::NoMandatoryKeys)
 }
 
-/// Whether a command without the flag `write` may still cause something that replicas must see.
-pub fn may_replicate(spec: &CommandSpec) -> bool {
-    matches!(spec.name, "publish" | "spublish" | "pfcount" | "eval" | "evalsha" | "fcall")
-}
-
 /// Why no script may call this command. `allows_all`: DEBUG SET-DISABLE-DENY-SCRIPTS is on.
 #[inline]
 pub fn refuse(spec: &CommandSpec, args: &Args<'_>, allows_all: bool) -> Option<ErrorReply> {
@@ -32,7 +27,7 @@ pub fn refuse(spec: &CommandSpec, args: &Args<'_>, allows_all: bool) -> Option<E
     if spec.has(Flag::Noscript) && (!allows_all || is_scripting()) {
         return Some(ErrorReply::new("ERR This Redis command is not allowed from script"));
     }
-    if matches!(spec.name, "xread" | "xreadgroup") && block_at(args).is_some() {
+    if spec.is(Property::ReadsStreams) && block_at(args).is_some() {
         let name = String::from_utf8_lossy(args.key(0));
         let text = format!("ERR {name} command is not allowed with BLOCK option from scripts");
         return Some(text.into());

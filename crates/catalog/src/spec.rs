@@ -12,6 +12,8 @@ use std::ops::Range;
 
 use base::metric::Class;
 
+use crate::property::Property;
+
 /// Where a command stands in [`crate::COMMANDS`]; dense, so a table beside ours is indexed with it.
 /// Stable within one build only: never write it to disk or wire.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -34,6 +36,8 @@ pub struct CommandSpec {
     /// Number of arguments with the command's name (and the subcommand's); negative: at least.
     pub arity: i16,
     pub flags: Flags,
+    /// One bit for each [`Property`].
+    pub(crate) properties: u32,
     /// With the implied ones (`@write` of a writing command, `@slow` of one that is not fast, ...).
     pub categories: Categories,
     /// First key, last key (negative: from the end), step; all 0 when there is no plain range.
@@ -61,6 +65,11 @@ impl CommandSpec {
     #[inline]
     pub fn has(&self, flag: Flag) -> bool {
         self.flags.contains(flag)
+    }
+
+    #[inline]
+    pub fn is(&self, property: Property) -> bool {
+        self.properties & property.bit() != 0
     }
 
     /// In alphabetical order; empty for all but containers.

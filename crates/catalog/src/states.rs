@@ -1,8 +1,8 @@
-//! What a client may call while it queues a transaction, listens to channels or wants its scripts debugged.
+//! What a client may call while it listens to channels or wants its scripts debugged.
 
 use wire::resp::reply::ErrorReply;
 
-use crate::{Args, CommandSpec};
+use crate::{Args, CommandSpec, Property};
 
 pub const NO_DEBUGGER: ErrorReply = ErrorReply::new("ERR the Lua debugger is not available");
 /// What a script hears that was sent to be debugged: outside of a debugger, which undoes writes, it would change data.
@@ -10,11 +10,6 @@ pub const NOT_DEBUGGED: ErrorReply = ErrorReply::new(
     "ERR the Lua debugger is not available, and the script was not run, as it could change data. \
      SCRIPT DEBUG NO lets this connection run scripts again",
 );
-
-/// Commands that act at once although a transaction is being queued.
-pub fn is_never_queued(name: &str) -> bool {
-    matches!(name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
-}
 
 /// `SCRIPT DEBUG YES | SYNC | NO`. There is no debugger: only switching it off succeeds. `redis-cli --ldb` passes over the
 /// refusal and sends the script, which it takes for a dry run; so while a connection `wants_debugger`, its scripts are refused
@@ -34,22 +29,7 @@ pub fn debug_scripts(args: &Args<'_>, wants_debugger: &mut bool) -> Result<(), E
 /// Why a client that listens to channels may not call the command: in RESP2 it could not tell the reply from a message.
 #[inline]
 pub fn refuse_subscriber(spec: &CommandSpec) -> Option<ErrorReply> {
-    (!is_for_subscribers(spec.name)).then(|| not_for_subscribers(spec))
-}
-
-fn is_for_subscribers(name: &str) -> bool {
-    matches!(
-        name,
-        "ping"
-            | "subscribe"
-            | "ssubscribe"
-            | "psubscribe"
-            | "unsubscribe"
-            | "sunsubscribe"
-            | "punsubscribe"
-            | "quit"
-            | "reset"
-    )
+    (!spec.is(Property::ForSubscribers)).then(|| not_for_subscribers(spec))
 }
 
 fn not_for_subscribers(spec: &CommandSpec) -> ErrorReply {

@@ -3,8 +3,7 @@
 use acl::Denial;
 use base::{Slot, Tick};
 use binlog::Health;
-use catalog::scripts::may_replicate;
-use catalog::{Args, Category, CommandSpec, Flag, is_never_queued};
+use catalog::{Args, Category, CommandSpec, Flag, Property};
 use wire::resp::reply::{ErrorReply, Protocol};
 
 use crate::client::Session;
@@ -112,7 +111,7 @@ impl AdmissionContext<'_> {
             return admission;
         }
         if session.is_master {
-            let is_queued = session.transaction.is_some() && !is_never_queued(spec.name);
+            let is_queued = session.transaction.is_some() && !spec.is(Property::NeverQueued);
             return if self.holds_master && self.is_held(spec, args, session) {
                 Admission::Hold
             } else if is_queued {
@@ -121,9 +120,7 @@ impl AdmissionContext<'_> {
                 Admission::Run
             };
         }
-        if spec.has(Flag::Admin)
-            && matches!(spec.name, "module|load" | "module|loadex" | "module|unload")
-        {
+        if spec.is(Property::ChangesModules) {
             return Admission::Refuse(NO_MODULES);
         }
         if !session.is_authenticated && !spec.has(Flag::NoAuth) {
@@ -179,7 +176,7 @@ impl AdmissionContext<'_> {
         if !self.migrations.is_empty() && self.migrations.concern(spec, args, session) {
             return Admission::HoldForKey;
         }
-        if session.transaction.is_some() && !is_never_queued(spec.name) {
+        if session.transaction.is_some() && !spec.is(Property::NeverQueued) {
             return Admission::Queue;
         }
         Admission::Run
@@ -223,13 +220,13 @@ impl AdmissionContext<'_> {
         if self.holds.hold_all() {
             return true;
         }
-        let is_queueing = session.transaction.is_some() && spec.name != "exec";
+        let is_queueing = session.transaction.is_some() && !spec.is(Property::Exec);
         let may_write = |spec: &CommandSpec, args: &Args<'_>| {
             spec.has(Flag::Write)
-                || may_replicate(spec) && !self.scripts.only_reads(spec.name, args)
+                || spec.is(Property::MayReplicate) && !self.scripts.only_reads(spec.name, args)
         };
         let mut queue = session.transaction.iter().flat_map(|transaction| &transaction.queue);
-        let is_exec = spec.name == "exec";
+        let is_exec = spec.is(Property::Exec);
         !is_queueing
             && (may_write(spec, args)
                 || is_exec && queue.any(|queued| may_write(queued.spec, &queued.args())))
@@ -260,14 +257,14 @@ impl AdmissionContext<'_> {
             return true;
         }
         let Some(transaction) = &session.transaction else { return false };
-        spec.name == "exec"
+        spec.is(Property::Exec)
             && transaction.queue.iter().any(|queued| self.has(queued.spec, &queued.args(), flag))
     }
 
     /// Whether the command, and for EXEC every command that it would run, has a flag.
     #[cold]
     fn is_every(&self, spec: &CommandSpec, args: &Args<'_>, session: &Session, flag: Flag) -> bool {
-        let is_exec = spec.name == "exec";
+        let is_exec = spec.is(Property::Exec);
         let mut queue = session.transaction.iter().flat_map(|transaction| &transaction.queue);
         self.has(spec, args, flag)
             && (!is_exec || queue.all(|queued| self.has(queued.spec, &queued.args(), flag)))
@@ -276,8 +273,7 @@ impl AdmissionContext<'_> {
     /// Whether the command may take more memory; a transaction's queue takes it for every command.
     #[cold]
     fn needs_memory(&self, spec: &CommandSpec, args: &Args<'_>, session: &Session) -> bool {
-        let is_queued = session.transaction.is_some()
-            && !matches!(spec.name, "exec" | "discard" | "quit" | "reset");
+        let is_queued = session.transaction.is_some() && !spec.is(Property::EndsQueue);
         is_queued || self.is_any(spec, args, session, Flag::Denyoom)
     }
 }
@@ -292,7 +288,7 @@ fn refuse_reserved(
     if session.is_migrator {
         return None;
     }
-    let Some(transaction) = session.transaction.as_ref().filter(|_| spec.name == "exec") else {
+    let Some(transaction) = session.transaction.as_ref().filter(|_| spec.is(Property::Exec)) else {
         return keys.refuse_reserved(Some(session.db), spec, args);
     };
     let db = transaction.queue.iter().all(|it| it.spec.name != "select").then_some(session.db);
@@ -313,13 +309,13 @@ fn admit_at_former_master(
         return Some(Admission::Refuse(replaced));
     }
     if spec.has(Flag::Readonly) {
-        let is_queued = session.transaction.is_some() && !is_never_queued(spec.name);
+        let is_queued = session.transaction.is_some() && !spec.is(Property::NeverQueued);
         return (!is_queued).then_some(Admission::Leave);
     }
     let is_of_connection = spec.categories.contains(Category::Connection);
     let is_for_master = spec.has(Flag::Write)
-        || may_replicate(spec)
-        || spec.name == "exec"
+        || spec.is(Property::MayReplicate)
+        || spec.is(Property::Exec)
         || spec.has(Flag::Admin) && !is_of_connection;
     is_for_master.then_some(Admission::Dismiss(replaced))
 }

@@ -4,13 +4,12 @@
 //!   resolved? -> admitted? -> run -> group closed -> ready keys served -> requests carried out
 //! ```
 
-use catalog::scripts::may_replicate;
 mod regroup;
 mod transactions;
 
 use acl::Denial;
 use base::Slot;
-use catalog::{CommandSpec, Flag, versions};
+use catalog::{CommandSpec, Flag, Property, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
@@ -115,7 +114,7 @@ impl ExecutionContext<'_> {
             is_stale: self.node.is_stale(),
         };
         let Some(session) = self.node.front.clients.get_mut(token) else { return After::Stop };
-        if session.is_replica() && !matches!(spec.name, "replconf" | "psync" | "sync") {
+        if session.is_replica() && !spec.is(Property::ForReplicas) {
             return self.dismiss_replica(token, spec);
         }
         let version = session.version(self.node.env.redis_version);
@@ -197,7 +196,7 @@ impl ExecutionContext<'_> {
     #[cold]
     fn dismiss_replica(&mut self, token: Token, spec: &CommandSpec) -> After {
         let Some(session) = self.node.front.clients.get(token) else { return After::Stop };
-        if spec.has(Flag::Readonly) || spec.has(Flag::Write) || may_replicate(spec) {
+        if spec.has(Flag::Readonly) || spec.has(Flag::Write) || spec.is(Property::MayReplicate) {
             tracing::warn!(
                 "== CRITICAL == This master is sending an error to its replica: \
                  'Replica can't interact with the keyspace' after processing the command '{}'",
@@ -493,7 +492,7 @@ impl ExecutionContext<'_> {
         if let Some(spec) = spec {
             self.node.env.counters.reject(spec.id);
             self.end_caching(token, spec);
-            if spec.name == "exec" {
+            if spec.is(Property::Exec) {
                 return self.abort(token, spec, args, error);
             }
         }
@@ -525,7 +524,7 @@ impl ExecutionContext<'_> {
         args: &Args<'_>,
         error: &ErrorReply,
     ) -> After {
-        if spec.name != "exec" {
+        if !spec.is(Property::Exec) {
             return self.refuse(token, Some(spec), args, error);
         }
         self.node.env.counters.reject(spec.id);

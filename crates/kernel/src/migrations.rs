@@ -13,8 +13,7 @@
 
 use std::{io, thread};
 
-use catalog::scripts::may_replicate;
-use catalog::{Args, CommandSpec, Flag};
+use catalog::{Args, CommandSpec, Flag, Property};
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
 use net::{Token, Wake};
 use wire::effect::Effect;
@@ -150,7 +149,7 @@ impl Migrations {
             None => self.concern_keys(spec, args),
             Some(transaction) => {
                 let mut queue = transaction.queue.iter();
-                spec.name == "exec"
+                spec.is(Property::Exec)
                     && queue.any(|queued| self.concern_keys(queued.spec, &queued.args()))
             }
         }
@@ -160,7 +159,7 @@ impl Migrations {
     #[cold]
     pub(crate) fn concern_keys(&self, spec: &CommandSpec, args: &Args<'_>) -> bool {
         let mut is_found = spec.name == "swapdb";
-        if spec.has(Flag::Write) || may_replicate(spec) {
+        if spec.has(Flag::Write) || spec.is(Property::MayReplicate) {
             // Arguments that do not say what their keys are end in an error.
             let _ = catalog::keys(spec, args, |at, _| {
                 let mut keys = self.all.iter().flat_map(|one| &one.keys);

@@ -22,8 +22,7 @@ use base::routes::{NodeRoute, Routes, ShardRoute};
 use base::{Grouping, NodeId, Slot, SlotSet};
 use binlog::Owner;
 use catalog::routing::{Routing, routing, slot_of_name, slot_of_scan};
-use catalog::scripts::may_replicate;
-use catalog::{Args, CommandSpec, Flag, Group};
+use catalog::{Args, CommandSpec, Flag, Group, Property};
 use failures::Failures;
 use wire::resp::reply::ErrorReply;
 
@@ -95,7 +94,7 @@ impl Subject {
         self.is_about_data |= spec.has(Flag::Write)
             || spec.has(Flag::Readonly)
             || spec.group == Group::Scripting
-            || may_replicate(spec)
+            || spec.is(Property::MayReplicate)
             || !channels.at.is_empty();
         if matches!(spec.name, "ssubscribe" | "spublish") {
             // Messages of these channels do not go from node to node.
@@ -111,7 +110,7 @@ impl Subject {
         if spec.name == "clusterscan" && args.key(1) != b"0" {
             self.note(Slot::of(args.key(1)), own);
         }
-        if matches!(spec.name, "sort" | "sort_ro") {
+        if spec.is(Property::KeyPatterns) {
             let denied = catalog::tagged_patterns(args, |it| self.note(grouping.slot_of(it), own));
             self.denied = self.denied.take().or(denied);
         }
@@ -261,7 +260,7 @@ impl Sharding {
         }
         let mut subject = Subject::default();
         match &session.transaction {
-            Some(transaction) if spec.name == "exec" => {
+            Some(transaction) if spec.is(Property::Exec) => {
                 for queued in &transaction.queue {
                     let whole = self.refuse_whole(queued.spec, &queued.args(), session, grouping);
                     subject.denied = subject.denied.take().or(whole);

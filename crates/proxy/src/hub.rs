@@ -22,7 +22,7 @@ use base::metric::Figures;
 use base::routes::Routes;
 use base::{Grouping, KeyGroups, NodeId, ProxyId};
 use catalog::client_filter::ClientFilter;
-use catalog::{COMMANDS, CommandSpec, Flag};
+use catalog::{COMMANDS, CommandSpec, Flag, Property};
 use net::{Admission, Token, Wake};
 use protocol::proxied::{CLIENT_ID_BITS, Census, proxy_of_client};
 use wire::resp::reply::refusal_line;
@@ -120,7 +120,7 @@ impl Pause {
     pub(crate) fn holds(self, spec: &CommandSpec) -> bool {
         let may_write = spec.has(Flag::Write)
             || spec.has(Flag::NoMandatoryKeys)
-            || matches!(spec.name, "publish" | "spublish");
+            || spec.is(Property::Publishes);
         // As in Redis: PFCOUNT notes what it has counted.
         self.is_all || may_write && !spec.has(Flag::Readonly) || spec.name == "pfcount"
     }

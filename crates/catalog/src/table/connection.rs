@@ -1,5 +1,6 @@
 //! table: the commands of the group "connection".
 
+use crate::property::Property as P;
 use crate::row::{block, integer, one_of, row, string, token};
 use crate::spec::{Category as C, CommandSpec, Flag as F};
 
@@ -243,6 +244,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
     )
     .optional()]),
     row("ping", -1, &[F::Fast], &[C::Connection])
+        .properties(&[P::ForSubscribers])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .docs("1.0.0", "O(1)", "Returns the server's liveliness response.")
         .arguments(&[string("message").optional()]),
@@ -252,6 +254,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Noscript, F::Loading, F::Stale, F::Fast, F::NoAuth, F::AllowBusy],
         &[C::Connection],
     )
+    .properties(&[P::NeverQueued, P::EndsQueue, P::ForSubscribers])
     .docs("1.0.0", "O(1)", "Closes the connection.")
     .deprecated("7.2.0", "just closing the connection"),
     row(
@@ -260,6 +263,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Noscript, F::Loading, F::Stale, F::Fast, F::NoAuth, F::AllowBusy],
         &[C::Connection],
     )
+    .properties(&[P::NeverQueued, P::EndsQueue, P::ForSubscribers])
     .docs("6.2.0", "O(1)", "Resets the connection."),
     row("select", 2, &[F::Loading, F::Stale, F::Fast], &[C::Connection])
         .docs("1.0.0", "O(1)", "Changes the selected database.")

@@ -1,5 +1,6 @@
 //! table: the commands of the group "generic".
 
+use crate::property::Property as P;
 use crate::row::{
     ONE, at, behind, block, integer, key, one_of, pattern, row, somewhere, string, token,
     unix_time, up_to,
@@ -36,6 +37,7 @@ pub(super) const SCAN_COMPLEXITY: &str = "O(1) for every call. O(N) for a comple
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("copy", -3, &[F::Write, F::Denyoom], &[C::Keyspace])
+        .properties(&[P::SpansDatabases])
         .keys(&[at(1, ONE, &[K::Ro, K::Access]), at(2, ONE, &[K::Ow, K::Update])])
         .docs(
             "6.2.0",
@@ -50,6 +52,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("replace", "REPLACE").optional(),
         ]),
     row("del", -2, &[F::Write], &[C::Keyspace])
+        .properties(&[P::KeyByKey])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Rm, K::Delete])])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
@@ -74,6 +77,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0)]),
     row("exists", -2, &[F::Readonly, F::Fast], &[C::Keyspace])
+        .properties(&[P::KeyByKey])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro])])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
@@ -104,6 +108,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs("7.0.0", "O(1)", "Returns the expiration time of a key as a Unix timestamp.")
         .arguments(&[key("key", 0)]),
     row("keys", 2, &[F::Readonly], &[C::Keyspace, C::Dangerous])
+        .properties(&[P::Unordered])
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
         .docs(
             "1.0.0",
@@ -154,6 +159,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             key("keys", 1).token("KEYS").display("key").since("3.0.6").optional().multiple(),
         ]),
     row("move", 3, &[F::Write, F::Fast], &[C::Keyspace])
+        .properties(&[P::SpansDatabases])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs("1.0.0", "O(1)", "Moves a key to another database.")
         .arguments(&[key("key", 0), integer("db")]),
@@ -270,6 +276,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Write, F::Denyoom, F::MovableKeys],
         &[C::Set, C::SortedSet, C::List, C::Dangerous],
     )
+    .properties(&[P::KeyPatterns])
     .keys(&[
         at(1, ONE, &[K::Ro, K::Access]),
         somewhere(&[K::Ro, K::Access]).notes(
@@ -310,6 +317,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Readonly, F::MovableKeys],
         &[C::Set, C::SortedSet, C::List, C::Dangerous],
     )
+    .properties(&[P::KeyPatterns])
     .keys(&[
         at(1, ONE, &[K::Ro, K::Access]),
         somewhere(&[K::Ro, K::Access]).notes(
@@ -339,6 +347,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         token("sorting", "ALPHA").optional(),
     ]),
     row("touch", -2, &[F::Readonly, F::Fast], &[C::Keyspace])
+        .properties(&[P::KeyByKey])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro])])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
@@ -359,6 +368,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs("1.0.0", "O(1)", "Determines the type of value stored at a key.")
         .arguments(&[key("key", 0)]),
     row("unlink", -2, &[F::Write, F::Fast], &[C::Keyspace])
+        .properties(&[P::KeyByKey])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Rm, K::Delete])])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(

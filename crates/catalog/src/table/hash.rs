@@ -2,6 +2,7 @@
 
 use super::generic::SCAN_COMPLEXITY;
 use super::string::{EXPIRE_OR_KEEP, EXPIRE_OR_PERSIST, PRESENCE};
+use crate::property::Property as P;
 use crate::row::{ONE, at, block, double, integer, key, one_of, pattern, row, string, token};
 use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
@@ -97,6 +98,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("field"), double("increment")]),
     row("hkeys", 2, &[F::Readonly], &[C::Hash])
+        .properties(&[P::Unordered])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs("2.0.0", "O(N) where N is the size of the hash.", "Returns all fields in a hash.")
@@ -213,6 +215,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs("7.4.0", PER_FIELD, "Tell how many seconds fields of a hash have left")
         .arguments(&[key("key", 0), FIELDS]),
     row("hvals", 2, &[F::Readonly], &[C::Hash])
+        .properties(&[P::Unordered])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs("2.0.0", "O(N) where N is the size of the hash.", "Returns all values in a hash.")

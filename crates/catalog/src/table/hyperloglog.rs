@@ -1,5 +1,6 @@
 //! table: the commands of the group "hyperloglog".
 
+use crate::property::Property as P;
 use crate::row::{ONE, at, key, row, string, up_to};
 use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
@@ -13,6 +14,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("element").optional().multiple()]),
     row("pfcount", -2, &[F::Readonly], &[C::Hyperloglog])
+        .properties(&[P::MayReplicate])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Rw, K::Access]).notes(
             "RW because it may change the internal representation of the key, and \
              propagate to replicas",

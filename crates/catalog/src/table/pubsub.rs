@@ -1,10 +1,12 @@
 //! table: the commands of the group "pubsub".
 
+use crate::property::Property as P;
 use crate::row::{ONE, at, pattern, row, string, up_to};
 use crate::spec::{CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("psubscribe", -2, &[F::Pubsub, F::Noscript, F::Loading, F::Stale], &[])
+        .properties(&[P::ForSubscribers])
         .docs(
             "2.0.0",
             "O(N) where N is the number of patterns to subscribe to.",
@@ -12,6 +14,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[pattern("pattern").multiple()]),
     row("publish", 3, &[F::Pubsub, F::Loading, F::Stale, F::Fast], &[])
+        .properties(&[P::MayReplicate, P::Publishes])
         .docs(
             "2.0.0",
             "O(N+M) where N is the number of clients subscribed to the receiving channel \
@@ -66,6 +69,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[string("shardchannel").optional().multiple()]),
     row("punsubscribe", -1, &[F::Pubsub, F::Noscript, F::Loading, F::Stale], &[])
+        .properties(&[P::ForSubscribers])
         .docs(
             "2.0.0",
             "O(N) where N is the number of patterns to unsubscribe.",
@@ -74,6 +78,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[pattern("pattern").optional().multiple()]),
     row("spublish", 3, &[F::Pubsub, F::Loading, F::Stale, F::Fast], &[])
+        .properties(&[P::MayReplicate, P::Publishes])
         .keys(&[at(1, ONE, &[K::NotKey])])
         .docs(
             "7.0.0",
@@ -82,6 +87,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[string("shardchannel"), string("message")]),
     row("ssubscribe", -2, &[F::Pubsub, F::Noscript, F::Loading, F::Stale], &[])
+        .properties(&[P::ForSubscribers])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::NotKey])])
         .docs(
             "7.0.0",
@@ -90,6 +96,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[string("shardchannel").multiple()]),
     row("subscribe", -2, &[F::Pubsub, F::Noscript, F::Loading, F::Stale], &[])
+        .properties(&[P::ForSubscribers])
         .docs(
             "2.0.0",
             "O(N) where N is the number of channels to subscribe to.",
@@ -97,6 +104,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[string("channel").multiple()]),
     row("sunsubscribe", -1, &[F::Pubsub, F::Noscript, F::Loading, F::Stale], &[])
+        .properties(&[P::ForSubscribers])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::NotKey])])
         .docs(
             "7.0.0",
@@ -105,6 +113,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[string("shardchannel").optional().multiple()]),
     row("unsubscribe", -1, &[F::Pubsub, F::Noscript, F::Loading, F::Stale], &[])
+        .properties(&[P::ForSubscribers])
         .docs(
             "2.0.0",
             "O(N) where N is the number of channels to unsubscribe.",

@@ -1,5 +1,6 @@
 //! table: the commands of the group "scripting".
 
+use crate::property::Property as P;
 use crate::row::{at, counted, integer, key, one_of, row, string, token};
 use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
@@ -29,6 +30,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Noscript, F::Stale, F::SkipMonitor, F::NoMandatoryKeys, F::MovableKeys],
         &[C::Scripting],
     )
+    .properties(&[P::MayReplicate])
     .keys(&[at(2, counted(0, 1, 1), &[K::Rw, K::Access, K::Update]).notes(
         "We cannot tell how the keys will be used so we assume the worst, RW and \
              UPDATE",
@@ -57,6 +59,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Noscript, F::Stale, F::SkipMonitor, F::NoMandatoryKeys, F::MovableKeys],
         &[C::Scripting],
     )
+    .properties(&[P::MayReplicate])
     .keys(&[at(2, counted(0, 1, 1), &[K::Rw, K::Access, K::Update])])
     .docs(
         "2.6.0",
@@ -83,6 +86,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Noscript, F::Stale, F::SkipMonitor, F::NoMandatoryKeys, F::MovableKeys],
         &[C::Scripting],
     )
+    .properties(&[P::MayReplicate])
     .keys(&[at(2, counted(0, 1, 1), &[K::Rw, K::Access, K::Update]).notes(
         "We cannot tell how the keys will be used so we assume the worst, RW and \
              UPDATE",

@@ -1,6 +1,7 @@
 //! table: the commands of the group "server".
 
 use super::generic::{RESTORE_ARGUMENTS, RESTORE_COMPLEXITY, RESTORE_HISTORY};
+use crate::property::Property as P;
 use crate::row::{ONE, at, block, integer, key, one_of, pattern, row, string, token};
 use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
@@ -283,6 +284,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("milliseconds").token("TIMEOUT").optional(),
         ]),
     row("flushall", -1, &[F::Write], &[C::Keyspace, C::Dangerous])
+        .properties(&[P::ChangesAllKeys, P::SpansDatabases])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .docs(
             "1.0.0",
@@ -292,6 +294,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(FLUSH_HISTORY)
         .arguments(FLUSH_ARGUMENTS),
     row("flushdb", -1, &[F::Write], &[C::Keyspace, C::Dangerous])
+        .properties(&[P::ChangesAllKeys])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .docs(
             "1.0.0",
@@ -442,9 +445,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Returns all loaded modules.",
         ),
     row("module|load", -3, &[F::Admin, F::Noscript, F::NoAsyncLoading], &[])
+        .properties(&[P::ChangesModules])
         .docs("4.0.0", "O(1)", "Loads a module.")
         .arguments(&[string("path"), string("arg").optional().multiple()]),
     row("module|loadex", -3, &[F::Admin, F::Noscript, F::NoAsyncLoading], &[])
+        .properties(&[P::ChangesModules])
         .docs("7.0.0", "O(1)", "Loads a module using extended parameters.")
         .arguments(&[
             string("path"),
@@ -456,6 +461,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             string("args").token("ARGS").optional().multiple(),
         ]),
     row("module|unload", 3, &[F::Admin, F::Noscript, F::NoAsyncLoading], &[])
+        .properties(&[P::ChangesModules])
         .docs("4.0.0", "O(1)", "Unloads a module.")
         .arguments(&[string("name")]),
     row("monitor", 1, &[F::Admin, F::Noscript, F::Loading, F::Stale], &[]).docs(
@@ -464,9 +470,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "Listens for all requests received by the server in real-time.",
     ),
     row("psync", -3, &[F::Admin, F::Noscript, F::NoAsyncLoading, F::NoMulti], &[])
+        .properties(&[P::ForReplicas])
         .docs("2.8.0", "", "An internal command used in replication.")
         .arguments(&[string("replicationid"), integer("offset")]),
     row("replconf", -1, &[F::Admin, F::Noscript, F::Loading, F::Stale, F::AllowBusy], &[])
+        .properties(&[P::ForReplicas])
         .docs("3.0.0", "O(1)", "An internal command for configuring the replication stream.")
         .system(),
     row("replicaof", 3, &[F::Admin, F::Noscript, F::Stale, F::NoAsyncLoading], &[])
@@ -551,6 +559,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Clears all entries from the slow log.",
         ),
     row("swapdb", 3, &[F::Write, F::Fast], &[C::Keyspace, C::Dangerous])
+        .properties(&[P::ChangesAllKeys, P::SpansDatabases])
         .docs(
             "4.0.0",
             "O(N) where N is the count of clients watching or blocking on keys from both \
@@ -558,11 +567,9 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Swaps two Redis databases.",
         )
         .arguments(&[integer("index1"), integer("index2")]),
-    row("sync", 1, &[F::Admin, F::Noscript, F::NoAsyncLoading, F::NoMulti], &[]).docs(
-        "1.0.0",
-        "",
-        "An internal command used in replication.",
-    ),
+    row("sync", 1, &[F::Admin, F::Noscript, F::NoAsyncLoading, F::NoMulti], &[])
+        .properties(&[P::ForReplicas])
+        .docs("1.0.0", "", "An internal command used in replication."),
     row("time", 1, &[F::Loading, F::Stale, F::Fast], &[]).tips(&["nondeterministic_output"]).docs(
         "2.6.0",
         "O(1)",

@@ -3,6 +3,7 @@
 use super::generic::SCAN_COMPLEXITY;
 use super::hash::SCAN_ARGUMENTS;
 use super::list::ADD_COMPLEXITY;
+use crate::property::Property as P;
 use crate::row::{ONE, at, counted, integer, key, row, string, up_to};
 use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
@@ -25,6 +26,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs("1.0.0", "O(1)", "Returns the number of members in a set.")
         .arguments(&[key("key", 0)]),
     row("sdiff", -2, &[F::Readonly], &[C::Set])
+        .properties(&[P::Unordered])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs(
@@ -42,6 +44,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("destination", 0), key("key", 1).multiple()]),
     row("sinter", -2, &[F::Readonly], &[C::Set])
+        .properties(&[P::Unordered])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs(
@@ -75,6 +78,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs("1.0.0", "O(1)", "Determines whether a member belongs to a set.")
         .arguments(&[key("key", 0), string("member")]),
     row("smembers", 2, &[F::Readonly], &[C::Set])
+        .properties(&[P::Unordered])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs("1.0.0", "O(N) where N is the set cardinality.", "Returns all members of a set.")
@@ -133,6 +137,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs("2.8.0", SCAN_COMPLEXITY, "Iterates over members of a set.")
         .arguments(SCAN_ARGUMENTS),
     row("sunion", -2, &[F::Readonly], &[C::Set])
+        .properties(&[P::Unordered])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs(

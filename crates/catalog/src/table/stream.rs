@@ -1,5 +1,6 @@
 //! table: the commands of the group "stream".
 
+use crate::property::Property as P;
 use crate::row::{
     ONE, at, behind, block, integer, key, one_of, row, string, token, unix_time, up_to,
 };
@@ -292,6 +293,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("count").token("COUNT").optional(),
         ]),
     row("xread", -4, &[F::Readonly, F::Blocking, F::MovableKeys], &[C::Stream])
+        .properties(&[P::ReadsStreams])
         .keys(&[behind("STREAMS", 1, up_to(-1, 1, 2), &[K::Ro, K::Access])])
         .docs(
             "5.0.0",
@@ -305,6 +307,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("streams", &[key("key", 0).multiple(), string("id").multiple()]).token("STREAMS"),
         ]),
     row("xreadgroup", -7, &[F::Write, F::Blocking, F::MovableKeys], &[C::Stream])
+        .properties(&[P::ReadsStreams])
         .keys(&[behind("STREAMS", 4, up_to(-1, 1, 2), &[K::Ro, K::Access])])
         .docs(
             "5.0.0",

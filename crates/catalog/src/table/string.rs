@@ -1,5 +1,6 @@
 //! table: the commands of the group "string".
 
+use crate::property::Property as P;
 use crate::row::{
     ONE, at, block, counted, double, integer, key, one_of, row, string, token, unix_time, up_to,
 };
@@ -160,6 +161,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("withmatchlen", "WITHMATCHLEN").optional(),
         ]),
     row("mget", -2, &[F::Readonly, F::Fast], &[C::String])
+        .properties(&[P::KeyByKey])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .tips(&["request_policy:multi_shard"])
         .docs(
@@ -169,6 +171,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0).multiple()]),
     row("mset", -3, &[F::Write, F::Denyoom], &[C::String])
+        .properties(&[P::KeyByKey])
         .keys(&[at(1, up_to(-1, 2, 0), &[K::Ow, K::Update])])
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
         .docs(

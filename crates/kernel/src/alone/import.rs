@@ -37,8 +37,7 @@ use std::time::Duration;
 
 use base::{OpId, Position};
 use binlog::{Directory, History, RealDisk};
-use catalog::scripts::may_replicate;
-use catalog::{CommandSpec, Flag, Group};
+use catalog::{CommandSpec, Flag, Group, Property};
 use copy::Copying;
 use image::{FileLoader, FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
 pub use manifest::{manifests, parts, whole_of};
@@ -600,7 +599,7 @@ fn perform(
 
 /// Whether a file may hold the command: it changes data, or says where or as a whole with what.
 fn is_of_data(spec: &CommandSpec) -> bool {
-    let changes = spec.has(Flag::Write) || may_replicate(spec);
+    let changes = spec.has(Flag::Write) || spec.is(Property::MayReplicate);
     (changes && !spec.has(Flag::Admin) && spec.name != "migrate")
         || spec.group == Group::Transactions
         || matches!(spec.name, "select" | "script|load" | "script|flush")

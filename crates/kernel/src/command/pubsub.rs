@@ -1,5 +1,6 @@
 //! SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE, their opposites, PUBLISH, SPUBLISH, PUBSUB.
 
+use catalog::Property;
 use protocol::proxied::Note;
 
 use super::{Args, Binding, CmdResult, Handler, NodeContext, wrong_form};
@@ -115,7 +116,7 @@ fn publish(cx: &mut NodeContext<'_>, args: &Args<'_>, scope: Scope) -> CmdResult
 fn may_get_note(cx: &mut NodeContext<'_>) -> bool {
     let session = &*cx.command.session;
     cx.node.front.proxies.noted.contains(&session.token)
-        && session.last_command.is_some_and(|spec| matches!(spec.name, "publish" | "spublish"))
+        && session.last_command.is_some_and(|spec| spec.is(Property::Publishes))
         && !session.runs_transaction
         && cx.node.scripts.running.is_none()
         && cx.command.reply.buffer().is_empty()

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::mem;
 
 use catalog::scripts::runs_script;
-use catalog::{CommandSpec, Flag};
+use catalog::{CommandSpec, Flag, Property};
 use net::{Address, Token};
 use protocol::Verb;
 use protocol::handshake::Peer;
@@ -418,7 +418,7 @@ fn queue<'s>(spec: &CommandSpec, session: &'s Session) -> impl Iterator<Item = &
     session
         .transaction
         .as_ref()
-        .filter(|_| spec.name == "exec")
+        .filter(|_| spec.is(Property::Exec))
         .into_iter()
         .flat_map(|it| &it.queue)
 }

@@ -1,6 +1,6 @@
 //! Keys that clients may not write, because a migration or another region writes them.
 
-use catalog::{Args, CommandSpec, Flag};
+use catalog::{Args, CommandSpec, Flag, Property};
 use wire::resp::reply::ErrorReply;
 
 use super::Keyspace;
@@ -29,8 +29,8 @@ impl Keyspace {
             return None;
         }
         let filter = &reservation.filter;
-        let spans_dbs = matches!(spec.name, "flushall" | "swapdb" | "move" | "copy");
-        let mut has_key = filter.is_all() || matches!(spec.name, "flushall" | "flushdb" | "swapdb");
+        let spans_dbs = spec.is(Property::SpansDatabases);
+        let mut has_key = filter.is_all() || spec.is(Property::ChangesAllKeys);
         // If the arguments do not say where the keys are, the command itself fails.
         let _ = catalog::keys(spec, args, |at, _| has_key |= filter.has_name(args.key(at)));
         (has_key && (spans_dbs || db.is_none_or(|db| filter.has_db(db)))).then_some(MIGRATING)

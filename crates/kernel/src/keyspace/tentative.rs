@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use base::UnixMs;
-use catalog::{Args, CommandSpec, Flag};
+use catalog::{Args, CommandSpec, Flag, Property};
 use store::Outcome;
 use transactions::message::{Id, Locks, decode, encode};
 use transactions::{Record, Table, participant};
@@ -95,7 +95,7 @@ pub(crate) fn add_locks(locks: &mut Locks, spec: &CommandSpec, args: &Args<'_>, 
     let _ = catalog::keys(spec, args, |at, _| _ = locks.keys.insert(args.key(at).to_vec()));
     locks.all |=
         spec.keys.is_empty() && (spec.has(Flag::Write) || is_inside && spec.has(Flag::Readonly));
-    if matches!(spec.name, "sort" | "sort_ro") {
+    if spec.is(Property::KeyPatterns) {
         catalog::tagged_patterns(args, |_| locks.all = true);
     }
 }

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use acl::Context;
 use base::{Slot, Tick};
-use catalog::scripts::{self, UNKNOWN, may_replicate};
+use catalog::scripts::{self, UNKNOWN};
 use catalog::versions::{self, ReplyChange};
-use catalog::{CommandSpec, Flag};
+use catalog::{CommandSpec, Flag, Property};
 use lua::{Answer, FunctionRef, Host, LogLevel, Refused, Registration, Sandbox, Words};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::request::Span;
@@ -38,9 +38,6 @@ const PATIENCE: Duration = Duration::from_millis(1);
 
 /// Room with which the reply of a script begins: most need no more.
 const REPLY_BYTES: usize = 256;
-
-/// The commands whose replies Redis 4.0 and older sort for scripts.
-const SORTED: [&str; 7] = ["hkeys", "hvals", "keys", "sdiff", "sinter", "smembers", "sunion"];
 
 const LOCKED: ErrorReply = ErrorReply::new(
     "ERR A key that the script did not declare is locked by a transaction over several shards",
@@ -209,7 +206,7 @@ impl Run<'_, '_> {
             let text = denial.text(&session.user, spec);
             return Some(format!("ERR ACL failure in script: {text}").into());
         }
-        if self.is_read_only && (spec.has(Flag::Write) || may_replicate(spec)) {
+        if self.is_read_only && (spec.has(Flag::Write) || spec.is(Property::MayReplicate)) {
             return Some(scripts::READ_ONLY);
         }
         if !spec.has(Flag::Write) {
@@ -298,7 +295,7 @@ impl Run<'_, '_> {
         let ended = if is_error { Ended::Failed } else { Ended::Replied };
         cx.node.top_keys.replied = reply.len();
         cx.account(spec, args, ended);
-        if !ReplyChange::UnsortedInScripts.is_in(version) && SORTED.contains(&spec.name) {
+        if !ReplyChange::UnsortedInScripts.is_in(version) && spec.is(Property::Unordered) {
             sort_reply(reply);
         }
         let Err(stop) = result else { return };

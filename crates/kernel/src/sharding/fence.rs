@@ -13,7 +13,7 @@
 //! that are there already.
 
 use base::{Grouping, Slot, SlotSet};
-use catalog::{Args, CommandSpec, Flag};
+use catalog::{Args, CommandSpec, Flag, Property};
 
 use super::{Sharding, Subject};
 use crate::client::Session;
@@ -48,7 +48,7 @@ impl Sharding {
         };
         match &session.transaction {
             None => may_leave(spec, args),
-            Some(transaction) if spec.name == "exec" => {
+            Some(transaction) if spec.is(Property::Exec) => {
                 let mut queue = transaction.queue.iter();
                 // Whether a watched key has changed is for the other shard to know, too.
                 let mut watched =

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::Slot;
-use catalog::CommandSpec;
+use catalog::{CommandSpec, Property};
 use transactions::message::Id;
 use wire::resp::response::encode_command;
 
@@ -53,7 +53,7 @@ pub(crate) struct Watch {
 
 /// `PUBLISH` belongs to the shard of its channel, whatever the keys of the transaction are.
 pub(crate) fn is_message(spec: &CommandSpec) -> bool {
-    matches!(spec.name, "publish" | "spublish")
+    spec.is(Property::Publishes)
 }
 
 /// The requests of a transaction, as one shard carries it out.

@@ -7,7 +7,7 @@ use acl::{DEFAULT_USER, Reason, User};
 use base::access::Refusal;
 use catalog::client_filter::asks_for_redirects;
 use catalog::tracking::Tracked;
-use catalog::{Args, CommandSpec, Flag, Hello, HelloReply, check_name, versions};
+use catalog::{Args, CommandSpec, Flag, Hello, HelloReply, Property, check_name, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
@@ -69,7 +69,7 @@ pub(super) fn perform_session(
     if let Err(denial) = client.session.check(spec, &request.args) {
         let error = denials::deny(relay, token, spec, &request.args, denial);
         relay.clients.doom_transaction(token);
-        if spec.name != "exec" {
+        if !spec.is(Property::Exec) {
             return relay.answer(token, |reply| reply.error(&error));
         }
     }

@@ -1,6 +1,6 @@
 //! Decides for one request of a client whether it may run now, and which module runs it.
 
-use catalog::{CommandSpec, Flag, Group, versions};
+use catalog::{CommandSpec, Flag, Group, Property, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol};
 
@@ -130,13 +130,13 @@ fn admit(
         relay.answer(token, |reply| reply.error(&error));
         return false;
     }
-    if client.transaction.is_some() && !catalog::is_never_queued(spec.name) {
+    if client.transaction.is_some() && !spec.is(Property::NeverQueued) {
         transaction::enqueue(relay, token, spec, request);
         return false;
     }
     let queue = client.transaction.as_ref().map(|transaction| &transaction.queue);
     let is_held = |pause: Pause| match queue {
-        Some(queue) if spec.name == "exec" => queue.iter().any(|it| pause.holds(it.spec)),
+        Some(queue) if spec.is(Property::Exec) => queue.iter().any(|it| pause.holds(it.spec)),
         _ => pause.holds(spec),
     };
     if relay.env.pause.is_some_and(is_held) {
@@ -188,7 +188,7 @@ fn may_follow(
     let reach = match relay.router.dispatch.of(spec) {
         // The command affects whole databases, or later scripts depend on it.
         Dispatch::All => return relay.clients.begins_alone(token, request),
-        Dispatch::Session if spec.name == "exec" => reach_of_transaction(relay, token),
+        Dispatch::Session if spec.is(Property::Exec) => reach_of_transaction(relay, token),
         _ => relay.router.reach_of(spec, &request.args),
     };
     let (Some(reach), Some(client)) = (reach, relay.clients.get_mut(token)) else { return true };

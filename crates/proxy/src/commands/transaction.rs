@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::Slot;
-use catalog::{CommandSpec, Flag};
+use catalog::{CommandSpec, Flag, Property};
 use net::Token;
 use protocol::Verb;
 use transactions::message;
@@ -87,7 +87,7 @@ fn note_needs(relay: &mut Relay, token: Token, spec: &CommandSpec, request: &Req
         }
     };
     let _ = catalog::keys(spec, args, |at, _| note(relay.router.map.slot_of(args.key(at))));
-    if matches!(spec.name, "sort" | "sort_ro") {
+    if spec.is(Property::KeyPatterns) {
         catalog::tagged_patterns(args, |it| note(relay.router.map.slot_of(it)));
     }
 }

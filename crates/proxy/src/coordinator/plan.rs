@@ -2,7 +2,7 @@
 
 use base::{ShardId, Slot};
 use catalog::routing::{Routing, routing};
-use catalog::{Args, CommandSpec, Flag, Group};
+use catalog::{Args, CommandSpec, Flag, Group, Property};
 use transactions::coordinator::Batch;
 use transactions::message::{Failure, Locks};
 
@@ -29,7 +29,7 @@ pub(crate) fn is_supported(spec: &CommandSpec) -> bool {
 
 /// Whether the command is a SORT with a pattern whose keys may be in any slot.
 pub(crate) fn reads_any_key(spec: &CommandSpec, args: &Args<'_>) -> bool {
-    matches!(spec.name, "sort" | "sort_ro") && catalog::tagged_patterns(args, |_| ()).is_some()
+    spec.is(Property::KeyPatterns) && catalog::tagged_patterns(args, |_| ()).is_some()
 }
 
 pub(super) fn locks_of(command: &Command) -> Locks {
@@ -41,7 +41,7 @@ pub(super) fn locks_of(command: &Command) -> Locks {
     }
     locks.all =
         routing(spec) == Routing::AllShards && (spec.has(Flag::Write) || spec.has(Flag::Readonly));
-    if matches!(spec.name, "sort" | "sort_ro") {
+    if spec.is(Property::KeyPatterns) {
         catalog::tagged_patterns(&args, |_| locks.all = true);
         locks.all |= reads_any_key(spec, &args);
     }

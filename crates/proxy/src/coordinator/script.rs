@@ -4,9 +4,9 @@
 
 use std::collections::HashMap;
 
-use catalog::scripts::{self, NO_SCRIPT, may_replicate};
+use catalog::scripts::{self, NO_SCRIPT};
 use catalog::versions::{self, ReplyChange};
-use catalog::{CommandSpec, Flag};
+use catalog::{CommandSpec, Flag, Property};
 use lua::{Dialect, FunctionRef, Host, LogLevel, Purpose, Refused, Registration, Sandbox, Words};
 use transactions::message::Failure;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
@@ -192,7 +192,7 @@ impl<'h, 'r> ScriptHost<'h, 'r> {
         if let Err(denial) = acl::check(user, Some(*db), spec, &args) {
             return Some(format!("ERR ACL failure in script: {}", denial.text(user, spec)).into());
         }
-        (self.is_read_only && (spec.has(Flag::Write) || may_replicate(spec)))
+        (self.is_read_only && (spec.has(Flag::Write) || spec.is(Property::MayReplicate)))
             .then_some(scripts::READ_ONLY)
     }
 }

@@ -1,7 +1,7 @@
 //! With `cross-slot-transactions yes`: replaces MSET, DEL and their like in a transaction by one command for each shard, and
 //! combines the replies of those commands again.
 
-use catalog::CommandSpec;
+use catalog::{CommandSpec, Property};
 use wire::resp::reply::{Protocol, ReplyWriter};
 
 use crate::client::transaction::Queued;
@@ -14,7 +14,7 @@ use crate::split::{self, Next, Raw, SplitCommand};
 pub(crate) struct Expansion(Vec<Option<(SplitCommand, usize)>>);
 
 pub(crate) fn is_expandable(spec: &CommandSpec) -> bool {
-    matches!(spec.name, "mset" | "mget" | "del" | "unlink" | "exists" | "touch")
+    spec.is(Property::KeyByKey)
 }
 
 /// A command with the slot of its first key.

@@ -2,7 +2,7 @@
 
 use base::Slot;
 use catalog::routing::{Routing, routing};
-use catalog::{Args, COMMANDS, Category, CommandSpec, Flag};
+use catalog::{Args, COMMANDS, Category, CommandSpec, Flag, Property};
 
 use super::impact::Impact;
 use crate::map::Map;
@@ -68,7 +68,7 @@ fn dispatch(spec: &CommandSpec) -> Dispatch {
         Routing::Refused(text) => Dispatch::Refused(text),
         _ if spec.name.starts_with("cluster|") || spec.name == "clusterscan" => Dispatch::NoCluster,
         // A channel belongs to the shard of its hash, where its subscribers are.
-        _ if matches!(spec.name, "publish" | "spublish") => Dispatch::Key(1),
+        _ if spec.is(Property::Publishes) => Dispatch::Key(1),
         Routing::OneSlot => only_key.map_or(Dispatch::Keys, Dispatch::Key),
         Routing::Split => Dispatch::Split,
         Routing::AllShards => Dispatch::All,
@@ -131,7 +131,7 @@ impl Keys {
         if catalog::keys(spec, args, found).is_err() {
             return Keys::None;
         }
-        if matches!(spec.name, "sort" | "sort_ro") {
+        if spec.is(Property::KeyPatterns) {
             // The shard refuses patterns whose keys may be in any slot.
             catalog::tagged_patterns(args, |it| keys = keys.with(map.slot_of(it), map));
         }

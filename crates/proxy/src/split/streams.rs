@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 
-use catalog::{Args, CommandSpec};
+use catalog::{Args, CommandSpec, Property};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::raw::{Piece, Raw, UNEXPECTED};
@@ -30,7 +30,7 @@ pub(super) struct Streams {
 
 /// Whether the command is one of these.
 pub(crate) fn reads_streams(spec: &CommandSpec) -> bool {
-    matches!(spec.name, "xread" | "xreadgroup")
+    spec.is(Property::ReadsStreams)
 }
 
 pub(super) fn begin(
