@@ -437,7 +437,7 @@ impl ExecutionContext<'_> {
     ) -> CmdResult {
         let mut session =
             self.node.front.clients.take_session(token).expect("looked up by the caller");
-        let pending = self.node.front.net.output(token).map_or(0, |output| output.chunk().len());
+        let position = self.node.front.net.output(token).map_or(0, |output| output.end());
         self.scratch.clear();
         self.keys.serve(&session);
         let reply = ReplyWriter::new(self.scratch, session.protocol)
@@ -447,11 +447,8 @@ impl ExecutionContext<'_> {
         self.node.top_keys.replied = self.scratch.len();
         if result.is_ok() && session.reply_mode == ReplyMode::On {
             if let Some(output) = self.node.front.net.output(token) {
-                // What the command pushed to its own client (PUBLISH) leaves behind the reply.
-                let buffer = output.buffer();
-                let pushed = buffer.split_off(pending.min(buffer.len()));
-                buffer.extend_from_slice(self.scratch);
-                buffer.extend_from_slice(&pushed);
+                // Messages that the command has sent to its own client (PUBLISH) leave after the reply.
+                output.insert(position, self.scratch);
             }
         } else if result.is_ok() {
             end_skip(&mut session);

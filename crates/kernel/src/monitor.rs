@@ -93,7 +93,7 @@ impl Frontend {
         for token in self.monitors.clone() {
             self.touch(token);
             if let Some(output) = self.net.output(token) {
-                output.buffer().extend_from_slice(line.as_bytes());
+                output.chunk().extend_from_slice(line.as_bytes());
                 let is_subscribed = self.clients.get(token).is_some_and(Session::is_subscribed);
                 self.bound_told(env, token, is_subscribed);
             }

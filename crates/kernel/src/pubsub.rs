@@ -279,9 +279,7 @@ impl Frontend {
         }
         self.touch(token);
         let Some(output) = self.net.output(token) else { return };
-        let is_running = current.is_running(token);
-        // The reply of the running command is put in front of what is in its buffer now.
-        push(if is_running { output.buffer() } else { output.chunk() }, protocol, parts);
+        push(output.chunk(), protocol, parts);
         self.bound_told(env, token, true);
     }
 }

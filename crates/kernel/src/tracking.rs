@@ -80,11 +80,6 @@ impl Current {
         Current { token: Some(session.token), running: Some(running) }
     }
 
-    /// Whether it is this client whose command is running.
-    pub(crate) fn is_running(&self, token: Token) -> bool {
-        self.running_as(token).is_some()
-    }
-
     fn running_as(&self, token: Token) -> Option<Running> {
         self.running.filter(|_| self.token == Some(token))
     }
@@ -359,7 +354,7 @@ impl Frontend {
     fn send_told(&mut self, to: Token, protocol: Protocol, null_in: Protocol, told: Told<'_>) {
         self.touch(to);
         let Some(output) = self.net.output(to) else { return };
-        let buffer = output.buffer();
+        let buffer = output.chunk();
         let mut writer = ReplyWriter::new(buffer, protocol);
         if protocol == Protocol::Resp3 {
             writer.push(2);
@@ -389,7 +384,7 @@ impl Frontend {
         }
         self.touch(token);
         let Some(output) = self.net.output(token) else { return };
-        let mut writer = ReplyWriter::new(output.buffer(), protocol);
+        let mut writer = ReplyWriter::new(output.chunk(), protocol);
         writer.push(2);
         writer.bulk(b"tracking-redir-broken");
         writer.integer(i64::try_from(redirect.unwrap_or(0)).unwrap_or(i64::MAX));

@@ -72,6 +72,32 @@ impl Output {
         self.base + (self.sealed_bytes + self.newest.len()) as u64
     }
 
+    /// Inserts a whole message at `position`, an earlier result of [`Output::end`]. Bytes that were released since then stay first.
+    ///
+    /// An offset into [`Output::buffer`] cannot serve here: each flush may move the bytes of that buffer.
+    #[inline]
+    pub fn insert(&mut self, position: u64, message: &[u8]) {
+        match self.end() - position.max(self.released) {
+            0 => self.chunk().extend_from_slice(message),
+            later => self.insert_before_last(later as usize, message),
+        }
+    }
+
+    #[cold]
+    fn insert_before_last(&mut self, mut later: usize, message: &[u8]) {
+        if later > self.newest.len() {
+            self.sealed_bytes += message.len();
+        }
+        for chunk in self.sealed.iter_mut().chain([&mut self.newest]).rev() {
+            if let Some(offset) = chunk.len().checked_sub(later) {
+                chunk.extend_from_slice(message);
+                return chunk[offset..].rotate_right(message.len());
+            }
+            later -= chunk.len();
+        }
+        unreachable!("the chunks hold all bytes that are not released");
+    }
+
     /// Lets everything up to the stream position `to` leave with the next flush.
     #[inline]
     pub fn release_to(&mut self, to: u64) {
@@ -259,6 +285,36 @@ mod tests {
                 output.advance(1);
             }
             assert_eq!(sent, b"abcdef"[start..]);
+        }
+    }
+
+    #[test]
+    fn an_inserted_message_divides_no_other_whatever_was_sent_meanwhile() {
+        const EARLIER: usize = 3 * KEPT_CAPACITY_MAX;
+        for (sent, later, is_released) in [
+            (0, 0, false),
+            (1, 9, false),
+            (EARLIER - 1, 9, false),
+            (EARLIER, CHUNK_BYTES, false),
+            (1, CHUNK_BYTES, false),
+            (EARLIER + 1, 9, true),
+        ] {
+            let mut output = Output::default();
+            output.chunk().resize(EARLIER, b'a');
+            output.release();
+            let position = output.end();
+            (0..2).for_each(|_| output.chunk().extend(vec![b'c'; later]));
+            let (mut wanted, mut at) =
+                ([vec![b'a'; EARLIER], vec![b'c'; 2 * later]].concat(), EARLIER);
+            if is_released {
+                output.release();
+                at = wanted.len();
+            }
+            output.advance(sent);
+            output.insert(position, b"b");
+            wanted.insert(at, b'b');
+            assert_eq!(output.end(), wanted.len() as u64);
+            assert!(output.into_unsent() == wanted[sent..], "{sent} sent, {later} later");
         }
     }
 

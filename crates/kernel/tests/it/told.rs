@@ -1,6 +1,8 @@
 //! What one command tells others is bounded while it runs, not only when it has ended.
 
 use testkit::client::Client;
+use testkit::wait::until;
+use wire::resp::response::Response;
 
 use crate::script::call;
 use crate::server::Server;
@@ -94,4 +96,27 @@ fn events_and_monitors_are_bounded_in_a_script() {
     let code = format!("for i = 0, {SAID} - 1 do redis.call('SET', '{name}' .. i, 'v') end");
     assert_eq!(given_up(&mut speaker, &code), "$1\r\n3\r\n");
     assert!(call(&mut speaker, &["INFO", "clients"]).contains("\r\nconnected_clients:1\r\n"));
+}
+
+#[test]
+fn messages_stay_whole_if_earlier_replies_leave_while_a_script_runs() {
+    let server = Server::start_with(&[("busy-reply-threshold", "1")]);
+    let (mut client, mut other) = (server.connect(), server.connect());
+    let large = vec![b'v'; 900_000];
+    client.call(&[b"SET", b"large", &large]).unwrap();
+    client.say("HELLO 3");
+    client.say("SUBSCRIBE news");
+    // More replies than the sockets hold.
+    client.ask_all(&[&["GET large"; 15][..], &["SET asked 1"]].concat());
+    until("the replies wait", || other.say("EXISTS asked") == Response::Integer(1));
+    let script = "while not string.find(redis.call('INFO', 'clients'), 'connected_clients:1') do end \
+                  for i = 1, 40 do redis.call('PUBLISH', 'news', string.rep('m', 30000)) end return 7";
+    client.send_command(&[b"EVAL", script.as_bytes(), b"0"]).unwrap();
+    until("the script runs", || matches!(other.say("PING"), Response::Error(_)));
+    (0..15).for_each(|_| assert!(client.hear().as_bytes() == Some(&large[..])));
+    client.hear();
+    drop(other);
+    assert!(client.hear() == Response::Integer(7), "the reply comes before the messages");
+    let end = format!("$30000\r\n{}\r\n", "m".repeat(30_000));
+    (0..40).for_each(|_| assert!(client.receive().unwrap().1.ends_with(end.as_bytes())));
 }
