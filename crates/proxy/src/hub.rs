@@ -181,6 +181,8 @@ pub(crate) struct Outcome {
     /// The transaction has selected another database.
     pub(crate) selected: Option<u16>,
     pub(crate) ends_watch: bool,
+    /// The transaction has failed because a shard did not serve.
+    pub(crate) lacked_shard: bool,
 }
 
 /// A message to a worker.

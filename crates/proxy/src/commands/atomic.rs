@@ -68,7 +68,7 @@ pub(super) fn may_spread(relay: &Relay, spec: &CommandSpec, args: &Args<'_>) -> 
 
 /// Delivers the reply of a coordinator, and updates the client's session.
 pub(crate) fn finish(relay: &mut Relay, outcome: &Outcome) {
-    let Outcome { gather, ref reply, selected, ends_watch } = *outcome;
+    let Outcome { gather, ref reply, selected, ends_watch, lacked_shard } = *outcome;
     relay.coordinators.unfinished -= 1;
     if let Some(token) = relay.gathers.client_of(Recipient::Part { gather, part: 0 })
         && let Some(client) = relay.clients.get_mut(token)
@@ -84,7 +84,7 @@ pub(crate) fn finish(relay: &mut Relay, outcome: &Outcome) {
         // The shards do not track the reads of a coordinator.
         relay.invalidate_after_reply(token);
     }
-    if reply.starts_with(b"-CLUSTERDOWN ") {
+    if lacked_shard {
         relay.disconnect_on_failure(Recipient::Part { gather, part: 0 });
     }
     relay.take_part(gather, 0, reply);

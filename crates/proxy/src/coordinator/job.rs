@@ -21,8 +21,9 @@ use crate::request::Command;
 const NOT_CARRIED_OUT: ErrorReply = ErrorReply::new(
     "CLUSTERDOWN the shards have not taken the transaction for 10 s: it was not carried out",
 );
+/// The code must not [invite a retry](ErrorReply::invites_retry).
 const UNKNOWN: ErrorReply = ErrorReply::new(
-    "CLUSTERDOWN a shard was lost while the transaction committed: it may have been carried out, and if so as a whole",
+    "ERR a shard was lost while the transaction committed: it may have been carried out, and if so as a whole",
 );
 
 #[derive(Debug)]
@@ -65,10 +66,18 @@ impl<'c> Runner<'c> {
     }
 
     pub(super) async fn outcome(&mut self, job: Job) -> Outcome {
-        let (reply, db) =
-            self.run(&job).await.unwrap_or_else(|failure| (reply_to(&job, failure), job.db));
+        let result = self.run(&job).await;
+        let lacked_shard =
+            matches!(result, Err(Failure::Conflict(_) | Failure::Unavailable | Failure::Unknown));
+        let (reply, db) = result.unwrap_or_else(|failure| (reply_to(&job, failure), job.db));
         let selected = (db != job.db).then_some(db);
-        Outcome { gather: job.gather, reply, selected, ends_watch: job.watch.is_some() }
+        Outcome {
+            gather: job.gather,
+            reply,
+            selected,
+            ends_watch: job.watch.is_some(),
+            lacked_shard,
+        }
     }
 
     /// Makes attempts until the transaction has an outcome. Returns the reply, and the database that is selected afterwards.
@@ -147,4 +156,14 @@ fn reply_to(job: &Job, failure: Failure) -> Vec<u8> {
         Failure::Refused(why) => reply.error(&why.into()),
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_repeat_only_a_transaction_that_has_changed_nothing() {
+        assert!(NOT_CARRIED_OUT.invites_retry() && !UNKNOWN.invites_retry());
+    }
 }

@@ -19,7 +19,7 @@ use wire::resp::scan::ReplyScanner;
 use crate::client::transaction::{Queued, is_message, write_transaction};
 use crate::map::Map;
 use crate::request::last_reply;
-use crate::split::{Next, Part};
+use crate::split::{Next, Part, retry_error};
 
 #[derive(Debug)]
 pub(crate) struct Pieces {
@@ -58,7 +58,12 @@ impl Results {
     /// Appends the reply to the next command.
     fn take(&mut self, out: &mut Vec<u8>) {
         match self {
-            Results::All(reply) => out.extend_from_slice(reply),
+            Results::All(reply) => match retry_error(reply) {
+                Some(error) => {
+                    ReplyWriter::new(out, Protocol::Resp2).error(&error.after_partial_write())
+                }
+                None => out.extend_from_slice(reply),
+            },
             Results::Each(replies) => {
                 let end = ReplyScanner::default().find_end(replies).ok().flatten();
                 out.extend(replies.drain(..end.unwrap_or(replies.len())));

@@ -21,7 +21,7 @@ use crate::routing::dispatch::Dispatch;
 use crate::split::{self, FromEnd, NOT_SERVED, Next, Part};
 
 const INCOMPLETE: ErrorReply = ErrorReply::new(
-    "CLUSTERDOWN this proxy does not know all shards: only some have carried out the command. Connect again and repeat it",
+    "ERR this proxy does not know all shards: only some have carried out the command. Connect again and repeat it",
 );
 
 impl Relay {

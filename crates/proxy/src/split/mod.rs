@@ -32,7 +32,7 @@ mod tests;
 
 use base::{RedisVersion, Slot};
 use catalog::routing::{Routing, routing};
-use catalog::{Args, CommandSpec};
+use catalog::{Args, CommandSpec, Flag};
 use merge::Merge;
 use reports::Report;
 use scan::RandomKey;
@@ -56,6 +56,12 @@ pub(crate) use streams::reads_streams;
 /// Whether a shard says that it has nothing for a client.
 pub(crate) fn is_nothing(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
+}
+
+/// The error in the reply to a part, if that error says that the part has not run.
+pub(crate) fn retry_error(reply: &[u8]) -> Option<ErrorReply> {
+    let line = reply.strip_prefix(b"-")?.split(|byte| *byte == b'\r').next()?;
+    Some(ErrorReply::from_bytes(line.to_vec())).filter(ErrorReply::invites_retry)
 }
 
 /// Which shard has which slots. Shards are counted from 0.
@@ -115,6 +121,7 @@ pub(crate) struct SplitCommand {
     pub(crate) may_lag: bool,
     pub(crate) version: RedisVersion,
     protocol: Protocol,
+    writes: bool,
     combiner: Combiner,
 }
 
@@ -163,7 +170,13 @@ pub(crate) fn begin(
         everywhere::begin(spec, args, shards, protocol)?
     };
     Ok((
-        SplitCommand { may_lag: false, version: RedisVersion::BASELINE, protocol, combiner },
+        SplitCommand {
+            may_lag: false,
+            version: RedisVersion::BASELINE,
+            protocol,
+            writes: spec.has(Flag::Write),
+            combiner,
+        },
         parts,
     ))
 }
@@ -203,6 +216,9 @@ impl SplitCommand {
         if let Combiner::Pass = combiner {
             return Next::Reply(replies.into_iter().next().unwrap_or_default());
         }
+        // The parts of other combiners only read.
+        let parts_write =
+            self.writes && matches!(combiner, Combiner::Merge(_) | Combiner::Confirm(_));
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, self.protocol).with_version(self.version);
         match combiner.answer(&replies, &mut reply) {
@@ -211,7 +227,10 @@ impl SplitCommand {
                 self.combiner = combiner;
                 return Next::Ask(parts);
             }
-            Err(error) => {
+            Err(mut error) => {
+                if parts_write && replies.iter().any(|reply| retry_error(reply).is_none()) {
+                    error = error.after_partial_write();
+                }
                 out.clear();
                 ReplyWriter::new(&mut out, self.protocol).error(&error);
             }

@@ -366,3 +366,24 @@ fn reports_of_all_shards() {
     );
     check("INFO KEY foo", ["$0  ", ""], "$26 slot:12182 node_index:1  ");
 }
+
+#[test]
+fn clients_are_not_invited_to_repeat_a_write_that_a_shard_has_carried_out() {
+    let (shards, down) = (Shared::new(2, Protocol::Resp2), "-CLUSTERDOWN no master\r\n");
+    for (name, other, may_repeat) in [
+        ("DEL", ":1\r\n", false),
+        ("DEL", "-ERR shard-1 was lost\r\n", false),
+        ("DEL", down, true),
+        ("EXISTS", ":1\r\n", true),
+    ] {
+        let (bytes, spans) = joined(&[name.as_bytes(), b"bar", b"foo"]);
+        let spec = catalog::find(name.as_bytes()).unwrap();
+        let (mut split, _) =
+            begin(spec, &Args::new(&bytes, &spans), &shards, Protocol::Resp2).unwrap();
+        let Next::Reply(reply) = split.next(vec![down.into(), other.into()]) else {
+            panic!("one round")
+        };
+        assert!(reply.ends_with(b"no master\r\n"));
+        assert_eq!(retry_error(&reply).is_some(), may_repeat, "{name} {other}");
+    }
+}

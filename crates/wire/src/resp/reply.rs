@@ -81,6 +81,29 @@ impl ErrorReply {
         })
     }
 
+    /// Whether the code tells clients that nothing has run. Libraries repeat such a command by themselves: see `shouldRetry` in
+    /// error.go of go-redis 9.
+    pub fn invites_retry(&self) -> bool {
+        const CODES: [&str; 6] =
+            ["CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "NOREPLICAS ", "READONLY ", "TRYAGAIN "];
+        let text = self.text();
+        CODES.iter().any(|code| text.starts_with(code))
+    }
+
+    /// The error for a request of which another part may have written. A code that invites a retry is replaced.
+    #[must_use]
+    pub fn after_partial_write(self) -> ErrorReply {
+        if !self.invites_retry() {
+            return self;
+        }
+        let text = self.text();
+        let reason = text.split_once(' ').map_or("", |(_, reason)| reason);
+        format!(
+            "ERR A part of the request may have been carried out. Another part failed: {reason}"
+        )
+        .into()
+    }
+
     pub fn wrong_arity(command: &str) -> ErrorReply {
         format!("ERR wrong number of arguments for '{command}' command").into()
     }

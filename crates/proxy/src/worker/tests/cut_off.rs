@@ -104,7 +104,7 @@ fn without_these_routes_it_fails() {
     bench.until("it waits for routes", |bench| !bench.worker.relay.gathers.unrouted.is_empty());
     bench.skip(11_000);
     let reply = bench.read(&mut client, |text| text.ends_with('\n'));
-    assert!(reply.starts_with("-CLUSTERDOWN this proxy does not know all shards"), "{reply}");
+    assert!(reply.starts_with("-ERR this proxy does not know all shards"), "{reply}");
 }
 
 #[test]
