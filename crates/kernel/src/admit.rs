@@ -1,22 +1,18 @@
 //! May this command run now? The questions, in the order in which Redis asks them.
 
 use acl::Denial;
-use base::{Slot, Tick};
-use binlog::Health;
+use base::Slot;
 use catalog::{Args, Category, CommandSpec, Flag, Property};
 use wire::resp::reply::{ErrorReply, Protocol};
 
 use crate::client::Session;
-use crate::clock::monotonic_clock;
 use crate::environment::Environment;
-use crate::holds::Holds;
 use crate::keyspace::Keyspace;
-use crate::migrations::Migrations;
 use crate::node::Node;
-use crate::replicate::{NO_REPLICAS, Replication};
+use crate::replicate::Replication;
+use crate::script;
 use crate::script::flags::ScriptFlag;
-use crate::script::{self, Scripts};
-use crate::sharding::Sharding;
+use crate::write_gate::{Caller, OUT_OF_MEMORY, READ_ONLY, Write};
 
 /// What is to be done with a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,22 +36,10 @@ pub(crate) enum Admission {
     Deny(Denial),
 }
 
-pub(crate) const READ_ONLY: ErrorReply =
-    ErrorReply::new("READONLY You can't write against a read only replica.");
 pub(crate) const LOADING: ErrorReply =
     ErrorReply::new("LOADING Redis is loading the dataset in memory");
 pub(crate) const MASTER_DOWN: ErrorReply = ErrorReply::new(
     "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
-);
-pub(crate) const OUT_OF_MEMORY: ErrorReply =
-    ErrorReply::new("OOM command not allowed when used memory > 'maxmemory'.");
-pub(crate) const DISK_SCARCE: ErrorReply = ErrorReply::new(
-    "MISCONF The disk of this node is full: commands that add data are refused until there is space. \
-     Free space on the disk, or delete keys (DEL, UNLINK, FLUSHALL)",
-);
-const DISK_FULL: ErrorReply = ErrorReply::new(
-    "MISCONF The disk of this node is full: nothing can be written, not even that keys are deleted, until there is \
-     space. Free space on the disk",
 );
 /// `enable-module-command` is always `no`. A transaction gets this error as soon as it queues such a command.
 pub(crate) const NO_MODULES: ErrorReply = ErrorReply::new(
@@ -69,29 +53,9 @@ pub(crate) const NOT_IN_TRANSACTION: ErrorReply =
 /// The state of the node that decides whether a command may run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AdmissionContext<'a> {
-    pub(crate) holds: &'a Holds,
-    /// What this node's own master says waits like the rest: CLIENT PAUSE stops a replica of Redis, too.
-    pub(crate) holds_master: bool,
-    pub(crate) is_loading: bool,
-    /// Data of a master is on its way into memory, while the data so far is served.
-    pub(crate) is_loading_aside: bool,
-    pub(crate) replication: Option<&'a Replication>,
-    pub(crate) sharding: Option<&'a Sharding>,
-    /// Of the first key of the command, if it is known already.
+    pub(crate) node: &'a Node,
+    /// The slot of the command's first key, if that slot is known already.
     pub(crate) slot: Option<Slot>,
-    /// `min-replicas-to-write` asks for more than follow by the protocol of Redis.
-    pub(crate) wants_replicas: bool,
-    /// When the command begins.
-    pub(crate) tick: Tick,
-    /// The data takes more than `maxmemory`, and no key may go.
-    pub(crate) is_full: bool,
-    /// `replica-read-only`.
-    pub(crate) is_read_only: bool,
-    /// The link to the master is down, and `replica-serve-stale-data` rules out to answer from what is here.
-    pub(crate) is_stale: bool,
-    pub(crate) migrations: &'a Migrations,
-    /// Which of them declare that they do not write.
-    pub(crate) scripts: &'a Scripts,
 }
 
 impl AdmissionContext<'_> {
@@ -103,22 +67,17 @@ impl AdmissionContext<'_> {
         session: &Session,
         keys: &Keyspace,
     ) -> Admission {
+        let node = self.node;
+        let (replication, sharding) = (node.replication.as_deref(), node.sharding.as_deref());
         // With several shards, clients are told below where the new master is.
-        if let Some(replaced) = self.replication.and_then(Replication::replaced)
-            && (self.sharding.is_none() || session.is_master)
+        if let Some(replaced) = replication.and_then(Replication::replaced)
+            && (sharding.is_none() || session.is_master)
             && let Some(admission) = admit_at_former_master(replaced, spec, session)
         {
             return admission;
         }
         if session.is_master {
-            let is_queued = session.transaction.is_some() && !spec.is(Property::NeverQueued);
-            return if self.holds_master && self.is_held(spec, args, session) {
-                Admission::Hold
-            } else if is_queued {
-                Admission::Queue
-            } else {
-                Admission::Run
-            };
+            return self.admit_from_master(spec, args, session, keys);
         }
         if spec.is(Property::ChangesModules) {
             return Admission::Refuse(NO_MODULES);
@@ -132,48 +91,52 @@ impl AdmissionContext<'_> {
         if let Err(denial) = session.check(spec, args) {
             return Admission::Deny(denial);
         }
-        if let Some(sharding) = self.sharding
+        if let Some(sharding) = sharding
             && let Some(elsewhere) =
                 sharding.refuse(spec, args, session, keys.grouping(), self.slot)
         {
             return Admission::Redirect(elsewhere);
         }
-        if let (Some(terms), Some(replication)) = (&session.read_terms, self.replication)
-            && let Some(behind) = replication.refuse_read(terms, keys, self.tick)
+        if let (Some(terms), Some(replication)) = (&session.read_terms, replication)
+            && let Some(behind) = replication.refuse_read(terms, keys, node.env.tick)
         {
             return Admission::Refuse(behind);
         }
-        if self.is_full && self.needs_memory(spec, args, session) {
+        if node.is_full && self.needs_memory(spec, args, session) {
             return Admission::Refuse(OUT_OF_MEMORY);
         }
-        if self.is_any(spec, args, session, Flag::Write)
-            && let Some(refusal) = self.refuse_change(spec, args, session, keys)
-        {
+        let refusal = match spec.is(Property::Exec) {
+            true => self.refuse_queued_writes(session, keys),
+            false => self.refuse_write((spec, args), Some(session.db), session, keys),
+        };
+        if let Some(refusal) = refusal {
             return Admission::Refuse(refusal);
         }
         if let Some(error) = refuse_subscriber(spec, session) {
             return Admission::Refuse(error);
         }
-        if self.is_stale && !self.is_every(spec, args, session, Flag::Stale) {
+        if node.is_stale() && !self.is_every(spec, args, session, Flag::Stale) {
             return Admission::Refuse(MASTER_DOWN);
         }
-        if self.is_loading && !spec.has(Flag::Loading)
-            || self.is_loading_aside && spec.has(Flag::NoAsyncLoading)
+        if node.env.is_loading && !spec.has(Flag::Loading)
+            || spec.has(Flag::NoAsyncLoading) && node.is_loading_aside()
         {
             return Admission::Refuse(LOADING);
         }
-        if let Some(running) = &self.scripts.running
+        if let Some(running) = &node.scripts.running
             && !spec.has(Flag::AllowBusy)
         {
             return Admission::Refuse(script::busy(running.kind));
         }
-        if (keys.waits_for_log || !self.holds.is_empty()) && self.is_held(spec, args, session) {
+        if Caller::Client.is_held(&node.env.holds, keys.waits_for_log)
+            && self.is_held(spec, args, session)
+        {
             return Admission::Hold;
         }
-        if self.sharding.is_some_and(|it| it.holds(spec, args, session, keys.grouping())) {
+        if sharding.is_some_and(|it| it.holds(spec, args, session, keys.grouping())) {
             return Admission::HoldForKey;
         }
-        if !self.migrations.is_empty() && self.migrations.concern(spec, args, session) {
+        if !node.front.migrations.is_empty() && node.front.migrations.concern(spec, args, session) {
             return Admission::HoldForKey;
         }
         if session.transaction.is_some() && !spec.is(Property::NeverQueued) {
@@ -182,33 +145,55 @@ impl AdmissionContext<'_> {
         Admission::Run
     }
 
-    /// Why a client may change nothing at present.
+    /// The commands of a master of Redis are never refused.
     #[inline]
-    fn refuse_change(
+    fn admit_from_master(
         &self,
         spec: &CommandSpec,
         args: &Args<'_>,
         session: &Session,
         keys: &Keyspace,
+    ) -> Admission {
+        let is_queued = session.transaction.is_some() && !spec.is(Property::NeverQueued);
+        // CLIENT PAUSE stops a replica of Redis, too.
+        let holds_master = (keys.waits_for_log || self.node.env.holds.pause.is_some())
+            && self.node.follower.is_master_link(session.token);
+        if holds_master && self.is_held(spec, args, session) {
+            Admission::Hold
+        } else if is_queued {
+            Admission::Queue
+        } else {
+            Admission::Run
+        }
+    }
+
+    /// Asks the gate, if the command writes.
+    #[inline(always)]
+    fn refuse_write(
+        &self,
+        (spec, args): (&CommandSpec, &Args<'_>),
+        db: Option<u16>,
+        session: &Session,
+        keys: &Keyspace,
     ) -> Option<ErrorReply> {
-        if !keys.is_log_sound() {
-            return Some(log_trouble(keys));
+        if !self.has(spec, args, Flag::Write) {
+            return None;
         }
-        if keys.is_disk_scarce() && self.is_any(spec, args, session, Flag::Denyoom) {
-            return Some(DISK_SCARCE);
-        }
-        if keys.is_replica() && self.is_read_only {
-            return Some(READ_ONLY);
-        }
-        if keys.has_reserved_keys()
-            && let Some(refusal) = refuse_reserved(spec, args, session, keys)
-        {
-            return Some(refusal);
-        }
-        match self.replication {
-            Some(replication) => replication.refuse_write(self.tick),
-            None => self.wants_replicas.then_some(NO_REPLICAS),
-        }
+        let caller = if session.is_migrator { Caller::Migrator } else { Caller::Client };
+        let adds_data = self.has(spec, args, Flag::Denyoom);
+        let write = Write { spec, args, db, adds_data, allows_oom: false };
+        write.refusal(caller, self.node, keys, self.node.env.tick)
+    }
+
+    /// Asks the gate for each command that EXEC would run.
+    #[inline(never)]
+    fn refuse_queued_writes(&self, session: &Session, keys: &Keyspace) -> Option<ErrorReply> {
+        let transaction = session.transaction.as_ref()?;
+        let db = (!transaction.has_select).then_some(session.db);
+        transaction
+            .queue
+            .iter()
+            .find_map(|it| self.refuse_write((it.spec, &it.args()), db, session, keys))
     }
 
     /// A fence, CLIENT PAUSE or a log that is behind holds what may write, and EXEC when it would; queueing goes on. Links
@@ -217,13 +202,13 @@ impl AdmissionContext<'_> {
         if session.is_internal || session.is_replica() {
             return false;
         }
-        if self.holds.hold_all() {
+        if self.node.env.holds.hold_all() {
             return true;
         }
         let is_queueing = session.transaction.is_some() && !spec.is(Property::Exec);
         let may_write = |spec: &CommandSpec, args: &Args<'_>| {
             spec.has(Flag::Write)
-                || spec.is(Property::MayReplicate) && !self.scripts.only_reads(spec.name, args)
+                || spec.is(Property::MayReplicate) && !self.node.scripts.only_reads(spec.name, args)
         };
         let mut queue = session.transaction.iter().flat_map(|transaction| &transaction.queue);
         let is_exec = spec.is(Property::Exec);
@@ -237,7 +222,7 @@ impl AdmissionContext<'_> {
     fn has(&self, spec: &CommandSpec, args: &Args<'_>, flag: Flag) -> bool {
         // All commands that call scripts have this flag, so that the others are asked no more.
         if spec.has(Flag::NoMandatoryKeys)
-            && let Some(declared) = self.scripts.declared(spec.name, args)
+            && let Some(declared) = self.node.scripts.declared(spec.name, args)
         {
             let only_reads = declared.has(ScriptFlag::NoWrites);
             return match flag {
@@ -278,23 +263,6 @@ impl AdmissionContext<'_> {
     }
 }
 
-/// Why the command, or for EXEC a queued command, may not write its keys.
-fn refuse_reserved(
-    spec: &CommandSpec,
-    args: &Args<'_>,
-    session: &Session,
-    keys: &Keyspace,
-) -> Option<ErrorReply> {
-    if session.is_migrator {
-        return None;
-    }
-    let Some(transaction) = session.transaction.as_ref().filter(|_| spec.is(Property::Exec)) else {
-        return keys.refuse_reserved(Some(session.db), spec, args);
-    };
-    let db = transaction.queue.iter().all(|it| it.spec.name != "select").then_some(session.db);
-    transaction.queue.iter().find_map(|it| keys.refuse_reserved(db, it.spec, &it.args()))
-}
-
 /// What a client may still do at a master that was replaced, until it is closed. `None`: what it may do at any replica.
 ///
 /// Writes are refused as by a replica of Redis. A read is not answered, as the answer may be outdated. In both cases the connection
@@ -318,30 +286,6 @@ fn admit_at_former_master(
         || spec.is(Property::Exec)
         || spec.has(Flag::Admin) && !is_of_connection;
     is_for_master.then_some(Admission::Dismiss(replaced))
-}
-
-/// What a write hears while the log takes nothing.
-#[cold]
-pub(crate) fn log_trouble(keys: &Keyspace) -> ErrorReply {
-    match keys.log_health() {
-        // It was so when the turn began; a moment later it may be over.
-        Health::Sound | Health::Full { .. } => DISK_FULL,
-        Health::Failed { why } => {
-            let text = format!(
-                "MISCONF The disk of this node fails ({why}): nothing can be written until it works again. \
-                 Reads go on. See to the disk"
-            );
-            text.into()
-        }
-    }
-}
-
-/// Why nothing may be written at this moment, though the node is a master and its log is sound.
-pub(crate) fn refuse_write(node: &Node) -> Option<ErrorReply> {
-    match &node.replication {
-        Some(replication) => replication.refuse_write(monotonic_clock()),
-        None => node.lacks_replicas().then_some(NO_REPLICAS),
-    }
 }
 
 /// Why a client that listens to channels may not call the command: in RESP2 it could not tell the reply from a message.

@@ -30,6 +30,7 @@ use crate::node::Node;
 use crate::stats::Ended;
 use crate::tracking::Current;
 use crate::unserved::Unserved;
+use crate::write_gate::{self, Write};
 
 /// What is queued is a request that goes on, and is bounded like one.
 pub(crate) const TRANSACTION_TOO_LARGE: ErrorReply =
@@ -94,26 +95,9 @@ impl ExecutionContext<'_> {
             self.node.front.bound_tracking(&mut self.node.env, self.keys.rng());
         }
         // In the middle of a script's group no key may go.
-        let is_full = !self.is_aside() && self.make_room() == Room::None;
-        self.node.is_full = is_full;
-        let admission = AdmissionContext {
-            scripts: &self.node.scripts,
-            migrations: &self.node.front.migrations,
-            holds: &self.node.env.holds,
-            holds_master: (self.keys.waits_for_log || self.node.env.holds.pause.is_some())
-                && self.node.follower.is_master_link(token),
-            is_loading: self.node.env.is_loading,
-            is_loading_aside: self.node.is_loading_aside(),
-            replication: self.node.replication.as_deref(),
-            sharding: self.node.sharding.as_deref(),
-            slot,
-            wants_replicas: self.node.lacks_replicas(),
-            tick: self.node.env.tick,
-            is_full,
-            is_read_only: self.node.env.config.settings().replica_read_only,
-            is_stale: self.node.is_stale(),
-        };
-        let Some(session) = self.node.front.clients.get_mut(token) else { return After::Stop };
+        self.node.is_full = !self.is_aside() && self.make_room() == Room::None;
+        let admission = AdmissionContext { node: self.node, slot };
+        let Some(session) = self.node.front.clients.get(token) else { return After::Stop };
         if session.is_replica() && !spec.is(Property::ForReplicas) {
             return self.dismiss_replica(token, spec);
         }
@@ -140,11 +124,11 @@ impl ExecutionContext<'_> {
             }
             Admission::Redirect(error) => self.redirect_when_final(token, spec, args, &error),
             Admission::Dismiss(error) => {
-                session.has_ended = true;
+                self.session(token).has_ended = true;
                 self.refuse(token, Some(spec), args, &error)
             }
             Admission::Leave => {
-                session.close_after_reply = true;
+                self.session(token).close_after_reply = true;
                 self.node.front.touch(token);
                 After::Stop
             }
@@ -154,6 +138,10 @@ impl ExecutionContext<'_> {
             }
             Admission::Queue => self.enqueue(token, spec, args),
         }
+    }
+
+    fn session(&mut self, token: Token) -> &mut Session {
+        self.node.front.clients.get_mut(token).expect("looked up by the caller")
     }
 
     /// Keeps a command for EXEC.
@@ -177,6 +165,12 @@ impl ExecutionContext<'_> {
     pub(crate) fn make_room(&mut self) -> Room {
         let Node { eviction, env, front, .. } = &mut *self.node;
         eviction.make_room(env, front, self.keys)
+    }
+
+    /// Whether the writes of this caller wait at present.
+    #[inline]
+    pub(crate) fn holds(&self, caller: write_gate::Caller) -> bool {
+        caller.is_held(&self.node.env.holds, self.keys.waits_for_log)
     }
 
     /// Whether a proxy that speaks for its clients says something for itself.
@@ -584,7 +578,7 @@ impl ExecutionContext<'_> {
 
     /// Runs the commands of parked clients whose keys have arrived, until none is ready.
     pub(crate) fn serve_ready(&mut self) {
-        if self.node.env.holds.hold_log() {
+        if self.holds(write_gate::Caller::Woken) {
             // They are looked at again in every turn.
             return;
         }
@@ -627,9 +621,13 @@ impl ExecutionContext<'_> {
             let error = deny(self.node, token, command.spec, &command.args(), denial);
             return self.deny_parked(token, blocked, &error);
         }
-        if let Some(error) =
-            self.keys.refuse_reserved(Some(session.db), command.spec, &command.args())
-        {
+        let caller = match command.spec.has(Flag::Blocking) {
+            true => write_gate::Caller::Woken,
+            false => write_gate::Caller::Unfinished,
+        };
+        let refusal = Write::of(command.spec, &command.args(), session.db)
+            .and_then(|write| write.refusal(caller, self.node, self.keys, monotonic_clock()));
+        if let Some(error) = refusal {
             return self.deny_parked(token, blocked, &error);
         }
         let result = self.call(token, command.spec, table::handler_of(command), &command.args());

@@ -49,11 +49,6 @@ impl NodeContext<'_> {
         self.node.front.clients.iter().chain([&*self.command.session])
     }
 
-    /// Whether clients may not write because this node is a replica.
-    pub(crate) fn is_read_only(&self) -> bool {
-        self.command.keys.is_replica() && self.node.env.config.settings().replica_read_only
-    }
-
     /// Notifies other clients of the changes that the running command has made so far.
     pub(crate) fn tell_news(&mut self) {
         if self.command.keys.has_news() {

@@ -6,7 +6,6 @@ use base::UnixMs;
 use net::Token;
 use tracing::warn;
 
-use crate::admit::refuse_write;
 use crate::client::Session;
 use crate::client_list;
 use crate::clock::monotonic_clock;
@@ -77,7 +76,7 @@ impl Executor {
     pub(crate) fn wake_claimers(&mut self) {
         if !self.keys.may_clean_up()
             || self.keys.waits_for_log
-            || refuse_write(&self.node).is_some()
+            || self.node.refusal_of_role(monotonic_clock()).is_some()
         {
             return;
         }

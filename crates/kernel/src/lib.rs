@@ -87,3 +87,4 @@ pub mod tracking;
 pub mod turn;
 mod unserved;
 pub mod users;
+mod write_gate;

@@ -23,6 +23,7 @@ use base::RedisVersion;
 use base::Tick;
 use net::{Address, Detached, Driver, ListenerId, Pace, TcpOptions, Token};
 use tracing::warn;
+use wire::resp::reply::ErrorReply;
 
 use crate::access::is_client;
 use crate::bus::MessageBus;
@@ -43,7 +44,7 @@ use crate::moves::Moves;
 use crate::persist::checkpoint::Checkpointer;
 use crate::regions::Regions;
 use crate::removals::Removals;
-use crate::replicate::Replication;
+use crate::replicate::{NO_REPLICAS, Replication};
 use crate::script::{SandboxOptions, Scripts};
 use crate::sharding::Sharding;
 use crate::surroundings::Surroundings;
@@ -258,6 +259,15 @@ impl Node {
     pub(crate) fn lacks_replicas(&self) -> bool {
         self.env.limits.wants_replicas
             && self.front.source.good < self.env.config.settings().min_replicas_to_write as usize
+    }
+
+    /// Why the node's role allows no write now.
+    #[inline]
+    pub(crate) fn refusal_of_role(&self, now: Tick) -> Option<ErrorReply> {
+        match &self.replication {
+            Some(replication) => replication.refuse_write(now),
+            None => self.lacks_replicas().then_some(NO_REPLICAS),
+        }
     }
 
     /// See [`Replication::may_mark`].

@@ -40,6 +40,7 @@ use crate::node::Node;
 use crate::peekers::peek_of;
 use crate::stats::{Counts, Waits};
 use crate::tracking::Current;
+use crate::write_gate::Caller;
 use crate::{boot, eviction, scrub};
 
 /// Wait for the log's writer when it has fallen behind: commands that may write are held, as they would only grow its queue.
@@ -358,7 +359,7 @@ impl Executor {
             if session.may_be_cut_short() && self.node.front.net.input_length(token) > 0 {
                 // Only the oldest peeker of a key is woken, so a later peeker may have missed an element.
                 let peek = session.blocked.as_ref().and_then(|blocked| peek_of(&blocked.command));
-                if peek.is_some() && !self.node.env.holds.hold_log() {
+                if peek.is_some() && !self.context().holds(Caller::Woken) {
                     self.context().rerun(token);
                 }
                 return self.context().end_wait(token, None);

@@ -5,7 +5,6 @@ use store::evict::Policy;
 use transactions::message::{Failure, Regroup, Step, encode};
 
 use super::ExecutionContext;
-use crate::admit;
 
 /// A flush or a swap reaches the shards at different times, and keys must not move in between. So rounds wait this long, ms.
 const WHOLE_CHANGE_MS: u64 = 3_000;
@@ -31,7 +30,7 @@ impl ExecutionContext<'_> {
         is_wanted
             && step.work.locks.all
             && self.node.moves.is_idle()
-            && admit::refuse_write(self.node).is_none()
+            && self.node.refusal_of_role(now).is_none()
     }
 
     pub(super) fn regroup(&mut self, regroup: &Regroup) -> Result<Vec<u8>, Failure> {

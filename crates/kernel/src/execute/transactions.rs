@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::mem;
 
 use catalog::scripts::runs_script;
-use catalog::{CommandSpec, Flag, Property};
+use catalog::{CommandSpec, Property};
 use net::{Address, Token};
 use protocol::Verb;
 use protocol::handshake::Peer;
@@ -17,7 +17,6 @@ use transactions::participant::{self, Admission, PAUSE_MS};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::{After, ExecutionContext};
-use crate::admit::{self, DISK_SCARCE, OUT_OF_MEMORY};
 use crate::client::Session;
 use crate::clock::{monotonic_clock, wall_clock_micros};
 use crate::command::table::{self, Resolved};
@@ -29,6 +28,7 @@ use crate::node::transactions::{Caller, HeldResponse, RegroupRound, WaitingStep}
 use crate::script::run::call_handler;
 use crate::sharding::{NOT_SERVED, Standing};
 use crate::tracking::Current;
+use crate::write_gate::{self, Write};
 
 /// A command waits for a lock until the holder has been idle for this long, ms. A waiting command stops its whole link.
 const LOCK_PATIENCE_MS: u64 = 5_000;
@@ -188,12 +188,8 @@ impl ExecutionContext<'_> {
         After::Next
     }
 
-    /// A planned failover refuses steps instead. The coordinator would otherwise turn to the new master without a response,
-    /// and could not know the outcome of its commit.
     fn are_steps_held(&self) -> bool {
-        let holds = &self.node.env.holds;
-        self.is_aside()
-            || holds.fence_until.is_none() && (self.keys.waits_for_log || holds.hold_writes())
+        self.is_aside() || self.holds(write_gate::Caller::Step)
     }
 
     /// Tries the waiting steps again, oldest first, if the previous turn has released locks.
@@ -355,7 +351,10 @@ impl ExecutionContext<'_> {
         command: &Command,
     ) -> Result<Vec<u8>, Failure> {
         let queued = prepare(self.keys, session, command)?;
-        if let Some(refusal) = self.refuse_in_step(command.db, &queued) {
+        if let Some(write) = Write::of(queued.spec, &queued.args(), command.db)
+            && let Some(refusal) =
+                write.refusal(write_gate::Caller::Step, self.node, self.keys, monotonic_clock())
+        {
             return Err(Failure::Refused(refusal.to_string()));
         }
         let mut text = Vec::new();
@@ -366,20 +365,6 @@ impl ExecutionContext<'_> {
         match self.keys.is_step_too_large() {
             true => Err(Failure::Refused(TOO_LARGE.to_owned())),
             false => Ok(text),
-        }
-    }
-
-    /// Why the node cannot take this write at the moment. The whole transaction then aborts.
-    fn refuse_in_step(&self, db: u16, command: &Queued) -> Option<ErrorReply> {
-        let adds_data = command.spec.has(Flag::Denyoom);
-        match () {
-            () if !command.spec.has(Flag::Write) => None,
-            () if adds_data && self.node.is_full => Some(OUT_OF_MEMORY),
-            () if adds_data && self.keys.is_disk_scarce() => Some(DISK_SCARCE),
-            () => self
-                .keys
-                .refuse_reserved(Some(db), command.spec, &command.args())
-                .or_else(|| admit::refuse_write(self.node)),
         }
     }
 

@@ -24,7 +24,7 @@ use wire::resp::response::{self, Response, ResponseLimits};
 use super::flags::{ScriptFlag, ScriptFlags};
 use super::{Kind, Running, log};
 use crate::accounting;
-use crate::admit::{self, MASTER_DOWN, OUT_OF_MEMORY, READ_ONLY};
+use crate::admit::MASTER_DOWN;
 use crate::clock::{awake_clock, monotonic_clock, wall_clock_micros};
 use crate::command::table::{self, Resolved};
 use crate::command::{
@@ -32,6 +32,7 @@ use crate::command::{
 };
 use crate::stats::Ended;
 use crate::unserved::Unserved;
+use crate::write_gate::{Caller, Write};
 
 /// Others are served after this, while a script with slow commands runs.
 const PATIENCE: Duration = Duration::from_millis(1);
@@ -41,6 +42,10 @@ const REPLY_BYTES: usize = 256;
 
 const LOCKED: ErrorReply = ErrorReply::new(
     "ERR A key that the script did not declare is locked by a transaction over several shards",
+);
+/// A script waits for the keys that it declares.
+const MIGRATING: ErrorReply = ErrorReply::new(
+    "TRYAGAIN A key that the script did not declare is on its way to another server",
 );
 const NO_CLUSTER: ErrorReply =
     ErrorReply::new("ERR Can not run script on cluster, 'no-cluster' flag is set.");
@@ -209,36 +214,22 @@ impl Run<'_, '_> {
         if self.is_read_only && (spec.has(Flag::Write) || spec.is(Property::MayReplicate)) {
             return Some(scripts::READ_ONLY);
         }
-        if !spec.has(Flag::Write) {
-            return None;
-        }
-        let db = Some(self.cx.command.session.db);
-        if let Some(refusal) = self.cx.command.keys.refuse_reserved(db, spec, args) {
-            return Some(refusal);
-        }
-        let migrations = &self.cx.node.front.migrations;
-        if !migrations.is_empty() && migrations.concern_keys(spec, args) {
-            // Keys that the script declares were waited for.
-            let text =
-                "TRYAGAIN A key that the script did not declare is on its way to another server";
-            return Some(ErrorReply::new(text));
-        }
-        if !self.running().has_written && !self.cx.command.session.is_master {
-            if !self.cx.command.keys.is_log_sound() {
-                return Some(admit::log_trouble(self.cx.command.keys));
-            }
-            if spec.has(Flag::Denyoom) && self.cx.command.keys.is_disk_scarce() {
-                return Some(admit::DISK_SCARCE);
-            }
-            if self.cx.is_read_only() {
-                return Some(READ_ONLY);
-            }
-            if let Some(refusal) = admit::refuse_write(self.cx.node) {
-                return Some(refusal);
-            }
-            if spec.has(Flag::Denyoom) && self.cx.node.is_full && !self.allows_oom {
-                return Some(OUT_OF_MEMORY);
-            }
+        let write = Write::of(spec, args, self.cx.command.session.db)?;
+        let has_written = self.running().has_written;
+        let (node, keys) = (&*self.cx.node, &*self.cx.command.keys);
+        let (caller, now) = match has_written || self.cx.command.session.is_master {
+            true => (Caller::Unfinished, node.env.tick),
+            // The lease may have run out while the script computed.
+            false => (Caller::Script, monotonic_clock()),
+        };
+        let migrations = &node.front.migrations;
+        let refusal = Write { allows_oom: self.allows_oom, ..write }
+            .refusal(caller, node, keys, now)
+            .or_else(|| {
+                (!migrations.is_empty() && migrations.concern_keys(spec, args)).then_some(MIGRATING)
+            });
+        if let Some(refusal) = refusal {
+            return Some(if has_written { refusal.after_partial_write() } else { refusal });
         }
         // What a script hands over is bounded by its memory only.
         let lengths = (0..args.len()).map(|at| args.key(at).len());
