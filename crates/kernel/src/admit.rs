@@ -129,7 +129,8 @@ impl AdmissionContext<'_> {
             return Admission::Refuse(script::busy(running.kind));
         }
         if Caller::Client.is_held(&node.env.holds, keys.waits_for_log)
-            && self.is_held(spec, args, session)
+            && (self.is_held(spec, args, session)
+                || spec.has(Flag::Readonly) && node.lacks_grouping(keys))
         {
             return Admission::Hold;
         }

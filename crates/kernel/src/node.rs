@@ -14,6 +14,7 @@
 
 mod caches;
 mod cuts;
+mod grouping;
 mod routes;
 pub(crate) mod transactions;
 
@@ -77,6 +78,7 @@ pub struct Node {
     pub(crate) cuts: CutCoordinator,
     /// The node as a participant in transactions over shards.
     pub(crate) participant: transactions::Participant,
+    grouping_request: grouping::GroupingRequest,
     /// Settings are those of an instance, and change in its config servers. `None`: they are this node's own.
     pub(crate) instance: Option<Box<InstanceSettings>>,
     pub scripts: Scripts,
@@ -115,6 +117,7 @@ impl Node {
             bus: MessageBus::default(),
             cuts: CutCoordinator::default(),
             participant: transactions::Participant::default(),
+            grouping_request: grouping::GroupingRequest::default(),
             instance: None,
             scripts: Scripts::default(),
             departure: Departure::default(),

@@ -41,7 +41,7 @@
 //!                                                    slot, and brings what was published here since then
 //!   DENIED <reason> <context> <object> <user> <client>   by a proxy: it has refused this, and ACL LOG is to show it
 //!   MAP <version>                                    by a proxy: the shards and their masters, if the routes here are newer
-//!   GROUPING                                         by a proxy, with each probe: the key groups that are in force
+//!   GROUPING                                         by a proxy with each probe, and by an empty shard: the key groups in force
 //!   PROBE <version> [<node> ...]                     by a proxy, once a second: the same; it gets no answer from these nodes
 //!   SCRIPT <sha>                                     by a proxy: the text of this script, for other shards
 //!   LEARN <text> <0 | 1> <age us>                    by a proxy: a script of the instance, which came by EVAL or by SCRIPT LOAD
@@ -121,6 +121,9 @@ fn is_of_proxy(verb: Verb) -> bool {
 
 /// Refuses a verb that this kind of peer must not send.
 fn check_peer(peer: Peer, verb: Option<Verb>) -> CmdResult {
+    if matches!((peer, verb), (Peer::Node(_), Some(Verb::Grouping))) {
+        return Ok(());
+    }
     if matches!(peer, Peer::Proxy(_)) != verb.is_some_and(is_of_proxy) {
         return Err(NOT_FOR_PROXIES.into());
     }

@@ -49,6 +49,23 @@ fn affordable(costs: impl Iterator<Item = usize>, budget: usize) -> usize {
 }
 
 impl Keyspace {
+    /// Whether the shard has no keys, and has never had slots.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.marked_slots().is_none()
+            && (0..self.databases()).all(|db| self.store.db(db).is_empty())
+    }
+
+    /// Gives a blank shard the grouping of the other shards. That needs no transaction, because no key moves.
+    pub(crate) fn adopt_grouping(&mut self, grouping: &Grouping) {
+        if grouping != self.grouping() {
+            self.apply_in(
+                0,
+                &Effect::SetGrouping { text: grouping.to_string().as_bytes() },
+                Flags::NONE,
+            );
+        }
+    }
+
     /// The next range of plain slots in which `wanted` is not in force.
     pub(crate) fn measure_regroup(
         &self,

@@ -54,16 +54,26 @@ impl Node {
         if !std::mem::take(&mut self.env.holds.owes_slots) {
             return;
         }
-        let Some(sharding) = &self.sharding else { return };
-        if !self.replication.as_ref().is_some_and(|role| role.is_master()) {
-            // The next master begins with it.
+        if self.sharding.is_none()
+            || !self.replication.as_ref().is_some_and(|role| role.is_master())
+        {
+            // The next master writes the record.
             return;
         }
-        if self.may_mark(keys, monotonic_clock()) {
+        let now = monotonic_clock();
+        if self.may_mark(keys, now)
+            && self.learn_grouping(keys, now)
+            && let Some(sharding) = &self.sharding
+        {
             keys.mark_slots(sharding.routes().version, sharding.slots());
         } else {
             self.env.holds.owes_slots = true;
         }
+    }
+
+    /// Whether this master does not know yet which keys belong to its slots. Reads wait, too.
+    pub(crate) fn lacks_grouping(&self, keys: &Keyspace) -> bool {
+        self.env.holds.owes_slots && keys.is_blank()
     }
 
     /// How clients are to speak with the node, in the words of Redis.

@@ -9,9 +9,11 @@ use base::routes::{NodeRoute, Routes, ShardRoute};
 use base::{Incarnation, NodeId, ShardId, SlotSet};
 use testkit::client::Client;
 use testkit::wait::until;
+use transactions::message::Request;
 use wire::resp::response::Response;
 
 use crate::shard::{Agent, Node, call, free_endpoint, text};
+use crate::sharded::transactions::{export, id, send};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;
@@ -473,4 +475,24 @@ fn a_move_that_is_given_up_leaves_nothing_behind() {
     let state = shards.until(0, |state| state.error.is_some());
     assert_eq!((state.stage.as_str(), state.keys), ("dropping", copied));
     assert_eq!(shards.say(0, "DBSIZE"), "Integer(1000)");
+}
+
+#[test]
+fn the_empty_replacement_of_a_shard_serves_only_with_the_key_groups_of_the_others() {
+    let (dir, at) = (tempfile::tempdir().unwrap(), [free_endpoint(), free_endpoint()]);
+    let nodes = [0, 1].map(|shard: u32| {
+        Node::start_of(dir.path(), shard + 1, ShardId(shard), at[shard as usize])
+    });
+    let mut agents = [nodes[0].agent(), nodes[1].agent()];
+    tell(&mut agents, &routes(&nodes, at, 1, [STAYING, MOVING]));
+    let (mut survivor, mut link) = (agents[0].make_master(1, at[0], LONG_MS), nodes[0].proxy());
+    send(&mut link, &export(1, "q:*"));
+    send(&mut link, &Request::End { id: id(1), is_committed: true });
+    // The plain slot of this key, 4983, belongs to the replacement.
+    assert_eq!(text(&survivor.say("SET q:2 kept")), "OK");
+
+    let mut replacement = agents[1].make_master(1, at[1], LONG_MS);
+    for command in ["GET q:2", "SET q:2 lost"] {
+        assert_eq!(text(&replacement.say(command)), format!("MOVED 11377 {}", at[0]));
+    }
 }

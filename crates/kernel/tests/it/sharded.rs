@@ -1,7 +1,7 @@
 //! One shard of several: who answers for which slot, what proxies may say, and the slot map in the forms of Redis Cluster.
 
 mod caches;
-mod transactions;
+pub(crate) mod transactions;
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};

@@ -47,7 +47,10 @@ pub(super) fn probe(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Cm
 pub(super) fn grouping(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
     count(words, 0)?;
     let is_master = cx.node.sharding.as_ref().is_some_and(|it| it.standing == Standing::Master);
-    if !is_master || cx.command.keys.transactions.table.is_all_locked() {
+    if !is_master
+        || cx.node.lacks_grouping(cx.command.keys)
+        || cx.command.keys.transactions.table.is_all_locked()
+    {
         return Err(ErrorReply::new("TRYAGAIN the key groups may change").into());
     }
     cx.command.reply.bulk(cx.command.keys.grouping().to_string().as_bytes());

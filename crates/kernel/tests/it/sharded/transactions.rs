@@ -13,7 +13,7 @@ use super::{LONG_MS, at, check, connect, shards, tell};
 use crate::shard::{Node, free_endpoint, one_node, text};
 
 /// The first step of transaction `number`, whose primary is this shard (0) or the silent shard (1).
-pub(super) fn step(number: u64, primary: u32, lines: &[&str], then: Then) -> Request {
+pub(crate) fn step(number: u64, primary: u32, lines: &[&str], then: Then) -> Request {
     let mut work = Work::default();
     for line in lines {
         let words: Vec<Vec<u8>> = line.split(' ').map(Vec::from).collect();
@@ -31,11 +31,11 @@ pub(super) fn step(number: u64, primary: u32, lines: &[&str], then: Then) -> Req
     })
 }
 
-fn id(number: u64) -> Id {
+pub(crate) fn id(number: u64) -> Id {
     Id { issuer: 1, number }
 }
 
-pub(super) fn send(link: &mut Client, request: &Request) -> Response {
+pub(crate) fn send(link: &mut Client, request: &Request) -> Response {
     link.send_command(&[b"POLLUX", b"TRANSACTION", &request.encode(0)]).unwrap();
     receive(link).message
 }
@@ -104,7 +104,7 @@ fn prepared_parts_and_decisions_survive_in_checkpoint_and_log() {
 }
 
 /// Puts the groups in force for all slots. The silent shard is the primary.
-fn export(number: u64, groups: &str) -> Request {
+pub(crate) fn export(number: u64, groups: &str) -> Request {
     let mut request = step(number, 1, &[], Then::Prepare);
     let Request::Step(step) = &mut request else { unreachable!() };
     step.work.locks.all = true;
