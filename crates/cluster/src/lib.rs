@@ -12,6 +12,7 @@ pub mod certificates;
 pub mod config_recovery;
 pub mod drills;
 pub mod edition;
+pub mod exclusions;
 pub mod global;
 pub mod hosts;
 pub mod import;

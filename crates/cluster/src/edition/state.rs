@@ -16,6 +16,7 @@ use api::{Edition, EventKind, PROXIES};
 use base::{NodeId, UnixMs};
 
 use crate::edition::model::Conversion;
+use crate::exclusions::Feature;
 use crate::placement::choice::{Spot, best_for_proxy, region};
 use crate::state::{Command, Instance, Rejected, Shard, State};
 
@@ -109,10 +110,8 @@ impl State {
         if before == edition {
             return Some(format!("{name} is of the {edition} edition already"));
         }
-        if self.sources.contains_key(name) {
-            return Some(format!(
-                "{name} takes over the data of another server: `pollux instance cutover {name}` first"
-            ));
+        if let Err(refusal) = self.check_may_begin(instance, Feature::EditionChange) {
+            return Some(refusal.to_string());
         }
         if edition == Edition::Cluster {
             return instance.vip().filter(|_| instance.routed().is_none()).map(|vip| {
@@ -127,7 +126,7 @@ impl State {
             ));
         }
         let shards = instance.shards.len();
-        if shards > 1 || self.scalings.contains_key(name) {
+        if shards > 1 {
             return Some(format!(
                 "{name} has {shards} shards: `pollux instance scale {name} --shards 1` first"
             ));

@@ -4,6 +4,7 @@ use api::EventKind;
 use base::{ShardId, UnixMs};
 
 use super::model::{Departure, Global, GlobalChange};
+use crate::exclusions::Feature;
 use crate::state::{Rejected, State};
 
 impl State {
@@ -73,22 +74,10 @@ impl State {
             format!(
                 "instance {instance} of this cluster is a region of a global instance {name} already; each region needs its own cluster"
             )
-        } else if self.sources.contains_key(name) {
-            format!("instance {name} follows another server: cut it over first")
-        } else if self.migrations.contains_key(name) {
-            format!("instance {name} is in a migration: finish that first")
-        } else if self.is_restoring(instance) || self.replacing.contains_key(name) {
-            format!("instance {name} is being restored: wait until that is done")
-        } else if self.scalings.contains_key(name) {
-            format!("instance {name} is being scaled: wait until that is done")
-        } else if !instance.key_groups().is_empty() {
-            format!(
-                "a global instance cannot have key groups: run `pollux instance set {name} --unset keep-together` first, in the cluster edition"
-            )
         } else if self.unsure.contains(name) {
             format!("the config servers do not know yet which shards {name} has")
         } else {
-            return Ok(());
+            return self.check_may_begin(instance, Feature::Regions);
         };
         Err(Rejected::Conflict(why))
     }

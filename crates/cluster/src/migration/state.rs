@@ -4,6 +4,7 @@ use api::{EventKind, MigrationGoal};
 use base::{Epoch, UnixMs};
 
 use super::model::{Migration, MigrationChange, MigrationPhase};
+use crate::exclusions::Feature;
 use crate::operations::model::Phase;
 use crate::state::{Rejected, State};
 
@@ -112,17 +113,10 @@ impl State {
     pub fn check_may_migrate(&self, name: &str) -> Result<(), Rejected> {
         let instance = self.living(name)?;
         self.check_not_migrating(name)?;
-        let is_replaced = self.replacing.iter().any(|(new, old)| new == name || old == name);
-        let why = if self.sources.contains_key(name) {
-            "follows another server"
-        } else if self.globals.contains_key(name) {
-            "is a region of a global instance"
-        } else if is_replaced || self.is_restoring(instance) || self.unsure.contains(name) {
-            "is being restored"
-        } else {
-            return Ok(());
-        };
-        Err(Rejected::Conflict(format!("instance {name} {why}")))
+        if self.unsure.contains(name) {
+            return Err(Rejected::Conflict(format!("instance {name} is being restored")));
+        }
+        self.check_may_begin(instance, Feature::Migration)
     }
 
     /// Refuses a change that the migration would carry to the old server, or that would leave the old server fenced.

@@ -6,6 +6,7 @@ use api::{Edition, PROXIES, SHARDS, ScaleRequest};
 use base::text::size;
 use base::{Durability, ShardId, SlotSet};
 
+use crate::exclusions::Feature;
 use crate::instances::fit;
 use crate::observed::Observed;
 use crate::resharding::balance::{self, Transfer};
@@ -66,9 +67,7 @@ fn change_shards(
             "the config servers know an older state of instance {name}, and wait for all hosts to say which shard has which slots"
         ));
     }
-    if let Some(other) = desired.becomes(instance) {
-        return Err(format!("instance {name} is about to be of the {other} edition"));
-    }
+    desired.check_may_begin(instance, Feature::Scaling).map_err(|refusal| refusal.to_string())?;
     if !desired.is_scaled_to(instance, wanted.into()) {
         let (silent, taken) = (BTreeSet::new(), BTreeSet::new());
         let (name, hash_seeds) = (name.clone(), Vec::new());

@@ -16,7 +16,7 @@ const SHARD: &str = "shard epoch 3 held node-1 pid 10 in-sync node-1
 node-1 runs 10 master 3 ready at 3-500 acts revision 100
 ";
 
-fn source(ending: Ending) -> Source {
+pub(crate) fn source(ending: Ending) -> Source {
     let (host, user, password) = ("old".to_owned(), String::new(), String::new());
     Source { host, port: 6379, user, password, ending }
 }

@@ -8,6 +8,7 @@ mod capabilities;
 mod contract;
 mod cutover;
 mod drill;
+mod exclusions;
 mod global;
 mod last_writes;
 mod lease;

@@ -22,7 +22,7 @@ fn sha256() -> Sha256 {
     [7; 32].into()
 }
 
-fn terms(force: bool) -> Terms {
+pub(crate) fn terms(force: bool) -> Terms {
     let allowed = Capabilities::ALL - Capability::Zones;
     Terms { sha256: sha256(), allowed, trial_ms: 5000, timeout_ms: 10_000, force }
 }

@@ -127,6 +127,7 @@ pub(super) async fn check(
     };
     let planned = plan(app, name, request)?;
     let differences = check_version(app, name, planned.as_ref()).await?;
+    let disabled = check_exclusions(app, name, planned.as_ref())?;
     let mut commands = Vec::from_iter(planned.filter(is_about_memory));
     commands.extend(specs::commands(app, name, request)?);
     // Another endpoint may be what allows the edition: then the edition is checked after the endpoint has changed.
@@ -136,7 +137,19 @@ pub(super) async fn check(
         commands.extend(conversion::plan(app, name, request).await?);
     }
     let findings = fit::check(&app.controller, name, &commands, Some(&app.browser)).await?;
-    Ok([fit::judge(findings, request.force || request.spec.is_none())?, differences].concat())
+    Ok([fit::judge(findings, request.force || request.spec.is_none())?, differences, disabled]
+        .concat())
+}
+
+/// Refuses settings that another feature excludes. Returns a warning for each feature that the settings disable.
+fn check_exclusions(
+    app: &App,
+    name: &str,
+    planned: Option<&Command>,
+) -> Result<Vec<String>, ApiError> {
+    let Some(Command::ChangeSettings { params, .. }) = planned else { return Ok(Vec::new()) };
+    let checked = app.controller.with(|state, _, _| state.check_settings(name, params))?;
+    checked.map_err(|rejected| fit::refusal(&app.controller, rejected))
 }
 
 /// Describes how a change of `redis-version` affects the commands that clients have used.
@@ -195,6 +208,7 @@ pub(super) async fn change(
                 return until_followed(app, name, applied.revision, FOLLOW_TIMEOUT).await;
             }
             Err(ProposeError::Rejected(Rejected::Conflict(why))) => {
+                check_exclusions(app, name, Some(&command))?;
                 tracing::debug!(why, "planned again");
             }
             Err(error) => return Err(not_proposed(&app.controller, error)),

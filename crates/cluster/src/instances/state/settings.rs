@@ -9,9 +9,36 @@ use std::collections::BTreeMap;
 use api::EventKind;
 use base::{Durability, UnixMs};
 
+use crate::exclusions::Feature;
 use crate::state::{Command, Rejected, State};
 
 impl State {
+    /// Refuses parameters that another feature excludes. Returns a warning for each feature that the parameters disable.
+    pub fn check_settings(
+        &self,
+        name: &str,
+        params: &BTreeMap<String, Option<String>>,
+    ) -> Result<Vec<String>, Rejected> {
+        let instance = self.living(name)?;
+        if let Some(value) = params.get(protocol::parameters::KEEP_TOGETHER) {
+            // A global instance has no groups, so an empty value moves no key there.
+            if value.as_ref().is_some_and(|it| !it.is_empty())
+                || !self.uses(instance, Feature::Regions)
+            {
+                self.check_may_begin(instance, Feature::KeyGroups)?;
+            }
+        }
+        if params.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut changed = instance.clone();
+        renew(&mut changed.params, params);
+        let (known, mut warnings) =
+            (self.disabled_features(instance), self.disabled_features(&changed));
+        warnings.retain(|warning| !known.contains(warning));
+        Ok(warnings)
+    }
+
     pub(crate) fn change_settings(
         &mut self,
         at: UnixMs,
@@ -20,18 +47,7 @@ impl State {
         let Command::ChangeSettings { name, version, params, users, what, by } = command else {
             unreachable!("{command:?} changes no settings")
         };
-        if let Some(value) = params.get(protocol::parameters::KEEP_TOGETHER) {
-            if self.globals.contains_key(name) && value.as_ref().is_some_and(|it| !it.is_empty()) {
-                return Err(Rejected::Conflict(format!(
-                    "keep-together: {name} is a global instance, which cannot have key groups"
-                )));
-            }
-            if self.migrations.contains_key(name) {
-                return Err(Rejected::Conflict(format!(
-                    "keep-together: {name} is in a migration: finish that first"
-                )));
-            }
-        }
+        self.check_settings(name, params)?;
         let instance = self.instances.get_mut(name).filter(|instance| !instance.deleting);
         let instance = instance.ok_or_else(|| Rejected::NotFound(format!("instance {name}")))?;
         let settings = &mut instance.settings;

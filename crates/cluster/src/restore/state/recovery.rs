@@ -18,6 +18,7 @@ use base::{Epoch, ShardId, SlotSet, UnixMs};
 
 use crate::access::model::InstanceAccess;
 use crate::backups::model::Backups;
+use crate::exclusions::Feature;
 use crate::instances::model::{Limits, Settings};
 use crate::instances::state::creation::{Ports, Seat, hosts_for_proxies};
 use crate::placement::choice::{Spot, spread_to_homes};
@@ -192,6 +193,7 @@ impl State {
         new: &Instance,
         replaced: &str,
     ) -> Result<(), Rejected> {
+        self.check_may_begin(self.living(replaced)?, Feature::RestoreInPlace)?;
         let known = self.check_known(replaced)?;
         let address = known.vip().filter(|_| known.routed().is_none());
         let gets_proxies = new.edition == Edition::Cluster && known.edition != Edition::Cluster;

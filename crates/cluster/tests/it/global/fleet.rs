@@ -50,7 +50,7 @@ pub(crate) struct Fleet {
     retired: BTreeMap<MemberId, u64>,
 }
 
-fn access() -> GlobalAccess {
+pub(crate) fn access() -> GlobalAccess {
     GlobalAccess { id: "1".into(), secret: "the secret".into() }
 }
 

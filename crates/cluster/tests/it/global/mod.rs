@@ -1,6 +1,6 @@
 //! Global instances: what the leaders of several clusters decide, with cuts between them.
 
-mod fleet;
+pub(crate) mod fleet;
 
 use api::{ChangeGlobal, HealthConditions, JoinGlobal, RegionState};
 use cluster::global::roster::Step;

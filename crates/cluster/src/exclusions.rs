@@ -1,0 +1,202 @@
+//! What excludes what: the rule for each pair of features of an instance.
+//!
+//! The commands that begin a feature ask [`State::check_may_begin`], and a dry run applies the same commands to a copy of the
+//! state. `docs/combinations.md` is made from [`PAIRS`].
+//!
+//! Invariant: an old Raft log replays to the same state. So no refusal between two released features is added or removed here
+//! without a new Raft command.
+
+use protocol::parameters::CROSS_SLOT_TRANSACTIONS;
+
+use crate::edition::model::Conversion;
+use crate::state::{Instance, Rejected, State};
+use Feature::{
+    Cache, EditionChange, Import, KeyGroups, Loading, Migration, Regions, ReplicaReads,
+    RestoreInPlace, Scaling, Transactions, Upgrade,
+};
+use Rule::{Disables, Excludes, Refuses, Works};
+
+/// A setting or a long operation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Feature {
+    Regions,
+    Transactions,
+    KeyGroups,
+    Cache,
+    ReplicaReads,
+    Migration,
+    /// The instance follows another server as its replica.
+    Import,
+    /// The instance is new, and loads restored data.
+    Loading,
+    /// Another instance loads restored data, and will replace this instance.
+    RestoreInPlace,
+    Scaling,
+    EditionChange,
+    Upgrade,
+}
+
+/// How the first feature of a row acts on the second.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rule {
+    /// Whichever feature comes second is refused.
+    Excludes,
+    /// The second feature cannot begin while the first is on. The other order is allowed.
+    Refuses,
+    /// The second feature has no effect while the first is on. The reply to the change says so.
+    Disables,
+    Works,
+}
+
+/// Each row ends with its reason, or with a remark for users. A pair without a row is allowed.
+#[rustfmt::skip]
+pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
+    (Regions, Excludes, KeyGroups, "regions exchange keys by their plain slots"),
+    (Regions, Excludes, Migration, "other regions would write keys that the migration copies"),
+    (Scaling, Excludes, EditionChange, "only an instance with one shard can change its edition"),
+    (Migration, Excludes, RestoreInPlace, "the migration would copy the restored keys to the old server"),
+    (Migration, Refuses, KeyGroups, "keys must stay in their shards while they are copied"),
+    (Scaling, Refuses, Regions, "each slot must stay in its shard while it becomes global"),
+    (Import, Refuses, Regions, "only the other server may write"),
+    (Import, Refuses, Migration, "only the other server may write"),
+    (Import, Refuses, RestoreInPlace, "only the other server may write"),
+    (Import, Refuses, EditionChange, "only an instance without proxies can follow another server"),
+    (Loading, Refuses, Regions, "the data is not complete yet"),
+    (Loading, Refuses, Migration, "the data is not complete yet"),
+    (ReplicaReads, Disables, Cache, "only masters tell proxies when a cached value changes"),
+    (Regions, Works, Transactions, "atomic in their own region. Other regions merge the committed writes shard by shard"),
+    (Regions, Works, RestoreInPlace, "the region then copies the shared keys from the others again. `restore --keys` takes all regions back"),
+    (Regions, Works, Cache, "another region may show a write before the caches drop the old value"),
+    (ReplicaReads, Works, Transactions, "transactions and scripts run at the masters"),
+    (Scaling, Works, Migration, "the copy goes on. A cutover is refused until the scaling has ended"),
+    (Scaling, Works, KeyGroups, "keys move into their groups when no slots move"),
+    (Scaling, Works, Transactions, "a transaction about all keys waits while slots are copied"),
+    (Scaling, Works, RestoreInPlace, "the restored instance gets the size that the scaling was to reach"),
+];
+
+impl Feature {
+    pub const ALL: [Feature; 12] = [
+        Regions,
+        Transactions,
+        KeyGroups,
+        Cache,
+        ReplicaReads,
+        Migration,
+        Import,
+        Loading,
+        RestoreInPlace,
+        Scaling,
+        EditionChange,
+        Upgrade,
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Regions => "a global instance",
+            Transactions => "`cross-slot-transactions atomic`",
+            KeyGroups => "`keep-together`",
+            Cache => "`proxy-cache-bytes`",
+            ReplicaReads => "`read-replicas yes`",
+            Migration => "a migration",
+            Import => "an import before its cutover",
+            Loading => "the load of a restored instance",
+            RestoreInPlace => "a restore in place",
+            Scaling => "a scaling of shards",
+            EditionChange => "a change of edition",
+            Upgrade => "an upgrade",
+        }
+    }
+
+    /// Why `next` cannot begin while this feature is on.
+    pub fn refusal(self, next: Feature) -> Option<&'static str> {
+        PAIRS.iter().find_map(|&(first, rule, second, why)| {
+            let is_refused = (first, second) == (self, next) && matches!(rule, Excludes | Refuses)
+                || (second, first) == (self, next) && rule == Excludes;
+            is_refused.then_some(why)
+        })
+    }
+}
+
+impl State {
+    pub fn uses(&self, instance: &Instance, feature: Feature) -> bool {
+        let name = &instance.name;
+        let parameter = |name: &str| instance.params.get(name).map(String::as_str);
+        match feature {
+            Regions => self.globals.contains_key(name),
+            Transactions => parameter(CROSS_SLOT_TRANSACTIONS) == Some("atomic"),
+            KeyGroups => !instance.key_groups().is_empty(),
+            Cache => parameter("proxy-cache-bytes").is_some_and(|bytes| bytes != "0"),
+            ReplicaReads => parameter("read-replicas") == Some("yes"),
+            Migration => self.migrations.contains_key(name),
+            Import => self.sources.contains_key(name),
+            Loading => self.is_restoring(instance) || self.replacing.contains_key(name),
+            RestoreInPlace => self.replacing.values().any(|replaced| replaced == name),
+            Scaling => self.scalings.contains_key(name),
+            EditionChange => {
+                self.conversions.get(name).is_some_and(|it| *it != Conversion::HadProxies)
+            }
+            Upgrade => self.upgrades.open.is_some(),
+        }
+    }
+
+    /// Refuses a feature that a present feature of the instance excludes.
+    pub fn check_may_begin(&self, instance: &Instance, next: Feature) -> Result<(), Rejected> {
+        for present in Feature::ALL.into_iter().filter(|it| self.uses(instance, *it)) {
+            if let Some(why) = present.refusal(next) {
+                let (fact, remedy) = self.describe(&instance.name, present);
+                return Err(Rejected::Conflict(format!(
+                    "instance {} {fact}, which excludes {}: {why}. {remedy}",
+                    instance.name,
+                    next.name()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// One warning for each feature that is on and has no effect.
+    pub fn disabled_features(&self, instance: &Instance) -> Vec<String> {
+        let rows = PAIRS.iter().filter(|(first, rule, second, _)| {
+            *rule == Disables && self.uses(instance, *first) && self.uses(instance, *second)
+        });
+        rows.map(|(first, _, second, why)| {
+            format!("{} has no effect with {}: {why}", second.name(), first.name())
+        })
+        .collect()
+    }
+
+    /// The words for a feature that is in the way, and how a user ends that feature.
+    fn describe(&self, name: &str, feature: Feature) -> (String, String) {
+        let run = |command: String| format!("Run `pollux {command}` first");
+        let wait = "Wait until that is done".to_owned();
+        match feature {
+            Regions => {
+                let global = &self.globals[name].name;
+                let fact = format!("is a region of the global instance {global}");
+                (fact, format!("`pollux global leave {global}` ends that"))
+            }
+            Migration => {
+                let migration = &self.migrations[name];
+                let option = if migration.is_cut_over { "" } else { " --without-cutover" };
+                (
+                    format!("is in a migration from {}", migration.server),
+                    run(format!("migrate finish {name}{option}")),
+                )
+            }
+            Import => {
+                ("follows another server".to_owned(), run(format!("instance cutover {name}")))
+            }
+            KeyGroups => {
+                let unset = run(format!("instance set {name} --unset keep-together"));
+                ("has key groups".to_owned(), format!("{unset}, in the cluster edition"))
+            }
+            Transactions | Cache | ReplicaReads => {
+                (format!("has {}", feature.name()), "Unset that first".to_owned())
+            }
+            Loading | RestoreInPlace => ("is being restored".to_owned(), wait),
+            Scaling => ("is being scaled".to_owned(), wait),
+            EditionChange => ("is changing its edition".to_owned(), wait),
+            Upgrade => ("is being upgraded".to_owned(), run("upgrade finish".to_owned())),
+        }
+    }
+}
