@@ -23,6 +23,7 @@ pub mod metric;
 pub mod network;
 pub mod number;
 pub mod opid;
+pub mod patterns;
 pub mod percent;
 pub mod prometheus;
 pub mod random;

@@ -7,12 +7,12 @@
 //! A walk visits the slots in order. Each step goes to the shard that has the cursor's slot, and ends where the slots
 //! of another shard begin. So a key that exists throughout is never skipped, even while slots move or masters change.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
 use api::{ApiError, Bytes, ErrorCode, KeyInfo, KeyPage};
 use base::number::parse_cursor;
-use base::{NodeId, Slot};
+use base::{NodeId, Slot, patterns};
 use catalog::routing::ACROSS_SHARDS;
 use wire::resp::response::Response;
 
@@ -180,6 +180,45 @@ pub async fn find(client: &InstanceClient, search: &Search) -> Result<KeyPage, A
     // The last step of a shard finds fewer keys than it would look at.
     page.scanned = page.scanned.min(page.total);
     Ok(page)
+}
+
+/// The patterns that match no key in any database. Empty also if the instance has too many keys to look at all of them.
+pub async fn unmatched_patterns(
+    client: &InstanceClient,
+    all: &[String],
+) -> Result<Vec<String>, ApiError> {
+    let (mut unmatched, mut scanned) = (all.to_vec(), 0);
+    if unmatched.is_empty() {
+        return Ok(unmatched);
+    }
+    for db in used_databases(client).await? {
+        let mut walk = Walk::new(db, b"", "", 0);
+        while let Some(FoundKeys { keys, .. }) = walk.step(client, STEP_KEYS_MAX).await? {
+            unmatched.retain(|pattern| !keys.iter().any(|key| patterns::selects(pattern, key)));
+            if unmatched.is_empty() || scanned + walk.scanned >= REQUEST_KEYS_MAX {
+                return Ok(Vec::new());
+            }
+        }
+        scanned += walk.scanned;
+    }
+    Ok(unmatched)
+}
+
+/// The databases in which a master has keys.
+async fn used_databases(client: &InstanceClient) -> Result<BTreeSet<u16>, ApiError> {
+    let (mut used, info) = (BTreeSet::new(), Batch::of(&[b"INFO", b"keyspace"]));
+    for shard in client.shards()? {
+        let reply = client
+            .send(Selector::Shard(shard), SendOptions::new(0, Access::Write), &info)
+            .await?
+            .first();
+        let Response::Bulk(text) = reply else {
+            return Err(refused("its answer is not that of INFO"));
+        };
+        let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse::<u16>().ok();
+        used.extend(String::from_utf8_lossy(&text).lines().filter_map(number));
+    }
+    Ok(used)
 }
 
 /// Whether a pattern has no wildcards, so that the key can be looked up directly.

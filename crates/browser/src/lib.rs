@@ -37,7 +37,7 @@ pub use audit::audit_entry;
 pub use browser::Browser;
 pub use client::InstanceClient;
 pub use command::{TypedCommand, execute, help};
-pub use keys::{Search, find};
+pub use keys::{Search, find, unmatched_patterns};
 pub use pace::RequestKind;
 pub use prefixes::find_prefixes;
 pub use removal::{check as check_removal, remove};

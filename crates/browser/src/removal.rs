@@ -124,7 +124,7 @@ fn time(reply: &Response) -> Option<u64> {
 }
 
 fn undo_text(name: &str, at: UnixMs, request: &DeleteKeys) -> String {
-    let pattern = request.pattern.replace('\'', r"'\''");
+    let pattern = base::patterns::escape(&request.pattern).replace('\'', r"'\''");
     let db = request.db;
     let at = DateTime::of(at);
     format!("pollux restore {name} --at {at} --keys '{pattern}' --db {db} --keep-new")

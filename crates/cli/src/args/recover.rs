@@ -67,7 +67,7 @@ pub(crate) struct Recover {
     /// Restore into the instance itself, at the same endpoint
     #[arg(long, requires = "state", conflicts_with = "keys")]
     pub(crate) in_place: bool,
-    /// Restore only keys of this pattern (as in KEYS), into the running instance
+    /// Restore only keys of these patterns (as in KEYS, such as 'cart:* user:*'), into the running instance
     #[arg(long, value_name = "PATTERN", requires = "state")]
     pub(crate) keys: Option<String>,
     /// Only keys of this database

@@ -7,7 +7,7 @@ use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
 
 use anyhow::{Context as _, Result};
-use base::{OpId, UnixMs, glob};
+use base::{OpId, UnixMs, patterns};
 use binlog::{FileEnd, ReadError, RecordFile, Survey, Visited};
 use wire::effect::Effect;
 use wire::record::{Flags, Record};
@@ -186,9 +186,8 @@ impl<W: Write> Printer<'_, W> {
             Err(error) => return self.show_foreign(record, &error.to_string()),
         };
         let told = effect::tell(&effect);
-        let is_meant = |key: &[u8]| {
-            self.args.key.as_ref().is_none_or(|glob| glob::matches(glob.as_bytes(), key, false))
-        };
+        let wanted = self.args.key.as_deref().map(patterns::split).unwrap_or_default();
+        let is_meant = |key: &[u8]| wanted.iter().any(|pattern| patterns::selects(pattern, key));
         if self.args.key.is_some() && !told.touches(is_meant) {
             return Ok(());
         }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use api::progress::Progress;
 use api::{ApiError, Destination, ErrorCode, KeysOutcome, KeysRequest, TargetNode, TransferTask};
-use base::{ShardId, SlotSet, clock};
+use base::{ShardId, SlotSet, clock, patterns};
 use cluster::operations::model::{Phase, Restore};
 use cluster::restore::misfit;
 use cluster::restore::model::{KeysRestored, RecoveryChange};
@@ -46,6 +46,7 @@ pub(super) async fn check(runner: &Runner, mut restore: Restore) -> Result<(), A
             restore.warnings.insert(0, text);
         }
         if keys.dry_run {
+            restore.warnings.extend(without_key(&keys, &found));
             return runner.done(KeysOutcome { warnings: restore.warnings, ..found }).await;
         }
     }
@@ -62,11 +63,19 @@ pub(super) async fn write(runner: &Runner, restore: &Restore) -> Result<(), ApiE
     runner.until_workers_report().await?;
     let done = run(runner, restore, &keys(restore), (CHECKED, 99)).await?;
     let mut warnings = restore.warnings.clone();
+    warnings.extend(without_key(&keys(restore), &done));
     if runner.is_resumed {
         let text = "another config server took over meanwhile: keys that were restored before that count as equal";
         warnings.push(text.to_owned());
     }
     runner.done(KeysOutcome { warnings, memory: Vec::new(), ..done }).await
+}
+
+/// The warning for a restore that has found no key.
+fn without_key(keys: &KeysRequest, found: &KeysOutcome) -> Option<String> {
+    let count = found.added + found.changed + found.removed + found.equal;
+    let text = patterns::warning(&patterns::split(&keys.pattern)).filter(|_| count == 0)?;
+    Some(format!("{text} in the restored state, or all such keys have expired"))
 }
 
 /// What remains of a cancelled restore. The worker is killed, so only its last report is known.

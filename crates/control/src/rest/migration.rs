@@ -59,7 +59,8 @@ async fn start(
         )
         .into());
     }
-    let request: StartMigration = parse(&body)?;
+    let mut request: StartMigration = parse(&body)?;
+    request.options.filter.split_words();
     request.from.check().and_then(|()| request.options.check()).map_err(invalid)?;
     check_capability(&app, Capability::Migrations, "migrations")?;
     let mut survey = survey(&app, &name, &request).await?;

@@ -1,6 +1,6 @@
 //! The keys of an instance that a migration copies, and who may write them.
 
-use base::glob;
+use base::patterns;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,12 @@ impl KeyFilter {
         Ok(())
     }
 
+    /// Divides the words that a user has written into single patterns.
+    pub fn split_words(&mut self) {
+        (self.keys, self.exclude) =
+            (patterns::split_all(&self.keys), patterns::split_all(&self.exclude));
+    }
+
     pub fn is_all(&self) -> bool {
         *self == KeyFilter::default()
     }
@@ -43,8 +49,7 @@ impl KeyFilter {
     }
 
     pub fn has_name(&self, key: &[u8]) -> bool {
-        // As in KEYS and SCAN, `*` alone also matches the empty name.
-        let matches = |it: &String| it == "*" || glob::matches(it.as_bytes(), key, false);
+        let matches = |pattern: &String| patterns::selects(pattern, key);
         (self.keys.is_empty() || self.keys.iter().any(matches)) && !self.exclude.iter().any(matches)
     }
 }

@@ -243,7 +243,8 @@ impl Work<'_> {
             for key in keys.iter().filter_map(Response::as_bytes) {
                 // Of other slots another host may know what was there.
                 let past = self.pasts.iter().find(|past| past.owned(key));
-                if past.is_none_or(|past| past.get(db, key).is_some()) {
+                if !self.wanted.matches(key) || past.is_none_or(|past| past.get(db, key).is_some())
+                {
                     continue;
                 }
                 note(key, &mut outcome.removed, &mut outcome.examples.removed);

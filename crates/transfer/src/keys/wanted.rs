@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use base::glob;
+use base::patterns;
 use wire::effect::{Effect, only_key};
 
 use crate::catalog::Leg;
@@ -22,8 +22,8 @@ type Name = Box<[u8]>;
 
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
-    /// As KEYS has it.
-    pattern: Vec<u8>,
+    /// Each as in KEYS.
+    patterns: Vec<String>,
     /// `None`: all databases.
     db: Option<u16>,
     /// Keys that their values come from.
@@ -31,8 +31,9 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    pub(super) fn new(pattern: &str, db: Option<u16>) -> Wanted {
-        Wanted { pattern: pattern.as_bytes().to_vec(), db, sources: HashSet::new() }
+    pub(super) fn new(word: &str, db: Option<u16>) -> Wanted {
+        let patterns = patterns::split(word).into_iter().map(str::to_owned).collect();
+        Wanted { patterns, db, sources: HashSet::new() }
     }
 
     /// Whether it is to be brought back.
@@ -41,8 +42,7 @@ impl Wanted {
     }
 
     pub(super) fn matches(&self, key: &[u8]) -> bool {
-        // As in KEYS and SCAN, `*` alone also matches the empty name.
-        self.pattern == b"*" || glob::matches(&self.pattern, key, false)
+        self.patterns.iter().any(|pattern| patterns::selects(pattern, key))
     }
 
     /// Whether its value matters, in any database: they may be swapped.
@@ -50,8 +50,12 @@ impl Wanted {
         self.matches(key) || self.sources.contains(key)
     }
 
+    /// A pattern for SCAN that matches at least the wanted keys.
     pub(super) fn pattern(&self) -> &[u8] {
-        &self.pattern
+        match &self.patterns[..] {
+            [only] => only.as_bytes(),
+            _ => b"*",
+        }
     }
 
     pub(super) fn db(&self) -> Option<u16> {

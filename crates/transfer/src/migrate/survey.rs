@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::{ADDRESSES_COUNT_MAX, CopyOptions, KeyFilter, OldServer, Survey};
 use base::clock::unix_ms;
+use base::patterns;
 use remote::{Connection, Info, fence};
 use wire::resp::response::Response;
 
@@ -20,6 +21,8 @@ const SKEW_MS_MAX: u64 = 1000;
 /// A smaller backlog holds the writes of only a moment.
 const BACKLOG_BYTES_MIN: u64 = 16 << 20;
 const NAMED_COUNT_MAX: usize = 20;
+/// The search for selected keys ends after this many pages of SCAN.
+const SEARCHED_PAGES_MAX: usize = 400;
 /// The parameters that describe the behaviour which applications see. The others describe the old machine.
 const PARAMETERS: [&str; 14] = [
     "databases",
@@ -68,6 +71,7 @@ pub(crate) fn survey(
         check_feed(master, server.connect(&address)?, &mut survey).map_err(at(&address))?;
         check_use(master, &mut survey.plan.warnings).map_err(at(&address))?;
     }
+    survey.plan.warnings.extend(check_selection(&mut side, &options.filter)?);
     read_settings(&mut side.masters[0].connection, &mut survey)?;
     check_instance(instance, &side, &options.filter, &mut survey)?;
     for texts in [&mut survey.obstacles, &mut survey.plan.warnings] {
@@ -126,6 +130,35 @@ fn describe(side: &Side, is_cluster: bool) -> Result<String, String> {
         true => format!("{product}, a cluster of {} masters", side.masters.len()),
         false => format!("{product} at {address}"),
     })
+}
+
+/// The warning for a filter, or for patterns of a filter, that select no key of the server.
+fn check_selection(side: &mut Side, filter: &KeyFilter) -> Result<Option<String>, String> {
+    if filter.is_all() {
+        return Ok(None);
+    }
+    let (mut unmatched, mut has_key, mut pages) = (filter.keys.clone(), false, 0);
+    'search: for master in &mut side.masters {
+        let dbs: Vec<u16> =
+            master.info.databases().map(|it| it.db).filter(|db| filter.has_db(*db)).collect();
+        for db in dbs {
+            let mut cursor = Some(0);
+            while let Some(from) = cursor {
+                if has_key && unmatched.is_empty() || pages == SEARCHED_PAGES_MAX {
+                    break 'search;
+                }
+                let (next, keys) = scan::page(master, db, from)?;
+                has_key |= keys.iter().any(|key| filter.has_name(key));
+                unmatched.retain(|pattern| !keys.iter().any(|key| patterns::selects(pattern, key)));
+                (cursor, pages) = ((next != 0).then_some(next), pages + 1);
+            }
+        }
+    }
+    let nothing = (!has_key).then(|| "--db, --keys and --exclude select no key".to_owned());
+    Ok(patterns::warning(&unmatched).or(nothing).map(|text| match pages {
+        SEARCHED_PAGES_MAX => format!("{text} among the first {} keys", pages * scan::BATCH_KEYS),
+        _ => text,
+    }))
 }
 
 /// Tries the commands of the copy on a real key.
