@@ -88,6 +88,8 @@ capabilities! {
     KeyGroups = "key-groups", [Agent, Node, Proxy];
     /// The Raft commands for a config server with a new address, and for a machine that claims the name of a host.
     MovingHosts = "moving-hosts", [];
+    /// The Raft command for an event that names how to undo a removal of keys in all regions.
+    GlobalUndo = "global-undo", [];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -107,3 +107,17 @@ pub enum BackupChange {
         node: NodeId,
     },
 }
+
+/// The options of `pollux restore` that bring removed keys back in all regions.
+pub(crate) const UNDO_IN_ALL_REGIONS: &str = "--keys '*' --keep-new";
+
+/// The restore that the event of a removal names. A Raft log must give the same events when it is applied again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Undo {
+    /// In place, in the words of 0.2.0.
+    ByTime,
+    /// In place, with the timeline and the op of each shard.
+    Exact,
+    /// The same state, as a restore of keys.
+    AllRegions,
+}

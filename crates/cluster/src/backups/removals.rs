@@ -15,14 +15,14 @@ use crate::state::{Command, Instance, State};
 /// How long shards may take to tell of the same command, ms.
 const TOGETHER_MS: u64 = 2_000;
 
-/// The oldest removal that people do not know of, as two commands. The first is refused while a config server of 0.2.0 takes part, and
-/// the second after the first was applied.
+/// The oldest removal that has no event, as alternative commands, the newest form first.
+/// A command is refused while a config server cannot read it, and after an earlier alternative was applied.
 pub(super) fn note(
     desired: &State,
     observed: &Observed,
     instance: &Instance,
     now: Tick,
-) -> Option<[Command; 2]> {
+) -> Option<Vec<Command>> {
     let known = desired.backups_of(&instance.name).removals;
     let nodes = observed.nodes.values().filter_map(|seen| seen.state.as_ref());
     let its = nodes.filter(|state| instance.shards.contains(&state.shard));
@@ -39,7 +39,12 @@ pub(super) fn note(
     let (instance, removals) = (instance.name.clone(), together(&new, first));
     let exact =
         RecoveryChange::NoteRemovals { instance: instance.clone(), removals: removals.clone() };
-    Some([exact.into(), BackupChange::NoteRemovals { instance, removals }.into()])
+    let global = desired.globals.contains_key(&instance).then(|| Command::NoteGlobalRemovals {
+        instance: instance.clone(),
+        removals: removals.clone(),
+    });
+    let in_place = [exact.into(), BackupChange::NoteRemovals { instance, removals }.into()];
+    Some(global.into_iter().chain(in_place).collect())
 }
 
 /// What one command removed from each shard.

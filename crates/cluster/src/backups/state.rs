@@ -16,7 +16,7 @@ use base::calendar::DateTime;
 use base::text::size;
 use base::{ShardId, UnixMs};
 
-use crate::backups::model::{BackupChange, Backups, OrderedBackup};
+use crate::backups::model::{BackupChange, Backups, OrderedBackup, UNDO_IN_ALL_REGIONS, Undo};
 use crate::restore::state::recovery::EARLIER_COUNT_MAX;
 use crate::state::{Instance, Rejected, Shard, State};
 
@@ -137,7 +137,7 @@ impl State {
                 self.note_late(at, instance, why.as_deref())
             }
             BackupChange::NoteRemovals { instance, removals } => {
-                self.note_removals(at, instance, removals, false)
+                self.note_removals(at, instance, removals, Undo::ByTime)
             }
             BackupChange::Restore(restoration) => self.restore_instance(at, restoration, None),
             BackupChange::Exchange { name } => self.exchange(at, name),
@@ -268,14 +268,13 @@ impl State {
         Ok(Some(self.leave_instance_event(at, EventKind::BackupTrouble, instance, message)))
     }
 
-    /// One event for all shards that the command went to. It names the command that undoes it. `is_exact`: with the timeline and the op of
-    /// each shard; otherwise in the words of 0.2.0, whose log must give the same events when it is applied again.
+    /// One event for all shards that the command went to. It names the command that undoes it.
     pub(crate) fn note_removals(
         &mut self,
         at: UnixMs,
         instance: &str,
         removals: &BTreeMap<ShardId, Removal>,
-        is_exact: bool,
+        undo: Undo,
     ) -> Result<Option<u64>, Rejected> {
         let living = self.living(instance)?;
         let (shards, timeline) = (living.shards.len(), self.timeline_of(living));
@@ -296,6 +295,8 @@ impl State {
         let Removal { command, user, client, at_ms, .. } = first;
         // Shards that have removed nothing go back to the time.
         let time = DateTime::of(UnixMs(at_ms.0.saturating_sub(1)));
+        let is_exact = undo != Undo::ByTime;
+        let way = if undo == Undo::AllRegions { UNDO_IN_ALL_REGIONS } else { "--in-place" };
         let place = match shards {
             1 => format!("--op {}", first.before),
             _ if is_exact => {
@@ -308,7 +309,7 @@ impl State {
         let timeline = timeline.map(|it| format!(" --timeline {it}")).unwrap_or_default();
         let message = format!(
             "{command} by user {user} from {client} removed {keys} of {before} keys of {instance}. To undo it: \
-             `pollux restore {instance} {place}{timeline} --in-place`"
+             `pollux restore {instance} {place}{timeline} {way}`"
         );
         Ok(Some(self.leave_instance_event(at, EventKind::KeysRemoved, instance, message)))
     }

@@ -177,6 +177,7 @@ impl Command {
                 Capability::MovingHosts.into()
             }
             Command::ChangeGlobal(_) => Capability::Regions.into(),
+            Command::NoteGlobalRemovals { .. } => Capability::GlobalUndo.into(),
             Command::ChangeUpgrade(change)
                 if matches!(**change, UpgradeChange::Take(Step::ReplaceProxy { .. })) =>
             {

@@ -4,6 +4,7 @@
 use api::Capability;
 use base::UnixMs;
 
+use crate::backups::model::Undo;
 use crate::state::{AdministrationChange, Applied, Command, Proposal, Rejected, State};
 
 impl State {
@@ -126,6 +127,9 @@ impl State {
             Command::ChangeZones(change) => self.change_zones(at, change),
             Command::ChangeMigration { name, change } => self.change_migration(at, name, change),
             Command::ChangeGlobal(change) => self.change_global(at, change),
+            Command::NoteGlobalRemovals { instance, removals } => {
+                self.note_removals(at, instance, removals, Undo::AllRegions)
+            }
             Command::ChangeUpgrade(change) => self.change_upgrade(at, change),
         }
     }

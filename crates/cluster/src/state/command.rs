@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use api::{
     AuditEntry, Capabilities, Cause, Edition, Ending, MoveRecord, PhaseTiming, Place, ProcessId,
-    ReportNumber, Source, TrustStage,
+    Removal, ReportNumber, Source, TrustStage,
 };
 use base::{Durability, Epoch, Incarnation, NodeId, ProxyId, ShardId, SlotSet, UnixMs};
 use serde::{Deserialize, Serialize};
@@ -538,6 +538,11 @@ pub enum Command {
         host: String,
         place: Place,
         machine: String,
+    },
+    /// One command removed many keys from these shards of a global instance.
+    NoteGlobalRemovals {
+        instance: String,
+        removals: BTreeMap<ShardId, Removal>,
     },
 }
 

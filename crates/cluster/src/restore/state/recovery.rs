@@ -17,7 +17,7 @@ use base::calendar::DateTime;
 use base::{Epoch, ShardId, SlotSet, UnixMs};
 
 use crate::access::model::InstanceAccess;
-use crate::backups::model::Backups;
+use crate::backups::model::{Backups, Undo};
 use crate::exclusions::Feature;
 use crate::instances::model::{Limits, Settings};
 use crate::instances::state::creation::{Ports, Seat, hosts_for_proxies};
@@ -70,7 +70,7 @@ impl State {
                 self.restore_instance(at, restoration, Some(access))
             }
             RecoveryChange::NoteRemovals { instance, removals } => {
-                self.note_removals(at, instance, removals, true)
+                self.note_removals(at, instance, removals, Undo::Exact)
             }
             RecoveryChange::NoteKeys { instance, restored } => {
                 self.living(instance)?;
