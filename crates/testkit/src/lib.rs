@@ -1,5 +1,6 @@
 //! Starts things, breaks things, records what clients saw, and judges it. For tests only.
 
+pub mod at_rest;
 pub mod bank;
 pub mod certificates;
 pub mod client;

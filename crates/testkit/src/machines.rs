@@ -108,6 +108,14 @@ impl Terminal {
         self.door.on(|| command.output()).expect("nsenter is part of util-linux")
     }
 
+    /// The files of this host's nodes.
+    pub fn node_files(&self) -> Vec<PathBuf> {
+        let mut find = self.command();
+        find.arg("find").arg(self.dir.join("nodes")).args(["-type", "f"]);
+        let found = find.output().expect("nsenter is part of util-linux").stdout;
+        String::from_utf8_lossy(&found).lines().map(PathBuf::from).collect()
+    }
+
     /// Kills the processes of this host that have this role, such as `config`.
     pub fn kill(&self, role: &str) {
         let host = self.dir.parent().expect("the data directory is inside the host's directory");
