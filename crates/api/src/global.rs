@@ -79,6 +79,8 @@ pub struct GlobalInvite {
     pub token: String,
     /// After a creation: the ID of the operation, whose result is a text.
     pub operation: Option<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl std::fmt::Debug for GlobalInvite {
@@ -102,7 +104,10 @@ pub struct JoinGlobal {
     /// With `read_only`: go ahead although the instance has keys.
     #[serde(default)]
     pub accept_data_loss: bool,
-    /// Go ahead although the data does not fit.
+    /// Needed if the instance may have data of a region that has left. The default for a removed region is `replace`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_keys: Option<OldKeys>,
+    /// Go ahead although the data does not fit, or the regions differ in their number of databases.
     #[serde(default)]
     pub force: bool,
     /// As for the creation.
@@ -111,6 +116,16 @@ pub struct JoinGlobal {
     /// The limit of each channel to and from this region. 0: no limit.
     #[serde(default)]
     pub bytes_per_second: u64,
+}
+
+/// What a join does with the shared keys that the instance has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OldKeys {
+    /// The copy replaces them. Values that differ are set aside in a file.
+    Replace,
+    /// Keys that the other regions lack reach all regions, also if those regions have deleted them.
+    Share,
 }
 
 impl std::fmt::Debug for JoinGlobal {
@@ -248,6 +263,9 @@ pub struct RegionStatus {
     pub name: String,
     pub member: MemberId,
     pub state: RegionState,
+    /// Only for this region: another region has removed it. It stays `leaving` until a user lets it join again or leave.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_removed: bool,
     pub is_read_only: bool,
     /// Each `host:port`.
     pub gateways: Vec<String>,
@@ -265,6 +283,26 @@ pub struct RegionStatus {
 impl RegionStatus {
     pub fn is_heard(&self) -> bool {
         self.heard_ms_ago.is_some_and(|ms| ms < REGION_SILENT_MS)
+    }
+
+    /// Why no application should use the region, in words that follow its name.
+    fn outage(&self) -> Option<String> {
+        Some(match () {
+            () if !self.is_heard() => "does not answer".to_owned(),
+            () if self.is_removed => "was removed, and has old data".to_owned(),
+            () if self.state != RegionState::Active => format!("is {}", self.state),
+            () if !self.metrics.is_serving => "has a shard without a master".to_owned(),
+            () if self.is_clock_off => "refuses writes: its clock is off".to_owned(),
+            () => format!("does not serve all data: {}", self.metrics.outage.as_ref()?),
+        })
+    }
+
+    /// Why a region that serves takes no writes, in words that follow its name.
+    fn refusal(&self) -> Option<String> {
+        match self.is_read_only {
+            true => Some("is read-only".to_owned()),
+            false => Some(format!("refuses writes: {}", self.metrics.refusal.as_ref()?)),
+        }
     }
 }
 
@@ -299,6 +337,15 @@ pub struct RegionMetrics {
     pub endpoints: Vec<String>,
     /// Each of its shards has a master that serves.
     pub is_serving: bool,
+    /// Why its clients cannot read all shared data, although its shards have masters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outage: Option<String>,
+    /// Why a shard refuses writes now: memory, disk or replicas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
+    /// `None`: the region runs 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub databases: Option<u16>,
     pub shards: u16,
     /// The share of the slots that are global, 0..=100.
     pub copied_percent: u8,
@@ -362,6 +409,16 @@ impl GlobalStatus {
         self.regions.iter().find(|region| region.name == name)
     }
 
+    /// The problem of a region that has no room for the writes of another region.
+    /// A sender that is full too does not count, so that readers keep a healthy region.
+    fn held_writes(&self, name: &str) -> Option<String> {
+        let refusal = |name: &str| self.region_named(name)?.metrics.refusal.as_ref();
+        let mut held =
+            self.channels.iter().filter(|it| it.to == name && it.phase == ChannelPhase::Held);
+        let from = &held.find(|channel| refusal(&channel.from).is_none())?.from;
+        Some(format!("lacks writes of region {from}: {}", refusal(name)?))
+    }
+
     /// Judges a region. The health route and the DNS port both use this rule.
     pub fn health(&self, name: &str, conditions: HealthConditions) -> GlobalHealth {
         let is_writer = |from: &str| {
@@ -371,16 +428,11 @@ impl GlobalStatus {
         let incoming = self.channels.iter().filter(|it| it.to == name && is_writer(&it.from));
         let slowest = incoming.max_by_key(|channel| channel.lag_ms);
         let region = self.region_named(name);
-        let is_writable = region.is_some_and(|it| !it.is_read_only && !it.is_clock_off);
-        let mut problems = Vec::from_iter(match region {
-            None => Some("is no member".to_owned()),
-            Some(it) if !it.is_heard() => Some("does not answer".to_owned()),
-            Some(it) if it.state != RegionState::Active => Some(format!("is {}", it.state)),
-            Some(it) if !it.metrics.is_serving => Some("has a shard without a master".to_owned()),
-            Some(it) if it.is_clock_off => Some("refuses writes: its clock is off".to_owned()),
-            Some(it) if it.is_read_only && conditions.writable => Some("is read-only".to_owned()),
-            Some(_) => None,
-        });
+        let outage = region.map_or(Some("is no member".to_owned()), RegionStatus::outage);
+        let refusal = region.and_then(RegionStatus::refusal);
+        let is_writable = outage.is_none() && refusal.is_none();
+        let problem = outage.or(refusal.filter(|_| conditions.writable));
+        let mut problems = Vec::from_iter(problem.or_else(|| self.held_writes(name)));
         if let (Some(channel), Some(max)) = (slowest, conditions.lag_ms_max)
             && channel.lag_ms > max
         {

@@ -85,8 +85,8 @@ pub use event::{Candidate, Cause, Event, EventKind, MoveRecord, PhaseTiming, Sam
 pub use global::{
     ChangeGlobal, ChannelStatus, CreateGlobal, GlobalConflict, GlobalHealth, GlobalInvite,
     GlobalStatus, GlobalToken, HealthConditions, JoinGlobal, KeyDifference, LeaveGlobal,
-    MissingWrites, NoGlobalToken, PromotePlan, PromoteRegion, REGION_SILENT_MS, RegionComparison,
-    RegionMetrics, RegionState, RegionStatus, VerifyGlobal,
+    MissingWrites, NoGlobalToken, OldKeys, PromotePlan, PromoteRegion, REGION_SILENT_MS,
+    RegionComparison, RegionMetrics, RegionState, RegionStatus, VerifyGlobal,
 };
 pub use health::{Health, HealthWord, InstanceHealth, Live};
 pub use host::{

@@ -14,7 +14,7 @@ use protocol::global::{
     WriteMode,
 };
 
-use crate::clock::Clock;
+use crate::clock::{Clock, monotonic_clock};
 use crate::keyspace::{Keyspace, ranges_of, slot_set};
 use crate::moves::Moves;
 use crate::replicate::Replication;
@@ -73,12 +73,15 @@ fn is_held(keys: &Keyspace, role: &Replication, op: u64) -> bool {
 
 impl Regions {
     pub(crate) fn receive_order(&mut self, order: Option<NodeOrder>, keys: &mut Keyspace) {
-        if let (Some(order), Some(global)) = (&order, keys.global_mut())
-            && !order.peers.is_empty()
-        {
+        if let (Some(order), Some(global)) = (&order, keys.global_mut()) {
             global.receipts.retain(|receipt| {
                 order.peers.iter().any(|peer| peer.member == id_of(receipt.member()))
             });
+        }
+        // A new join counts its own values. A join that begins again goes on counting.
+        let is_joining = |order: &NodeOrder| order.origin != Origin::Established;
+        if order.as_ref().is_some_and(is_joining) && !self.order.as_ref().is_some_and(is_joining) {
+            (self.set_aside, self.set_aside_file) = (0, None);
         }
         (self.order, self.is_ordered) = (order, true);
         self.set_mode(keys);
@@ -165,7 +168,10 @@ impl Regions {
             let own = own_slots(keys);
             let is_outdated = present.is_some_and(|present| present.timeline > member.timeline)
                 && order.origin == Origin::Return;
-            if is_outdated || order.origin == Origin::Established && !own.is_empty() {
+            // A shard that has lost its stamps needs a timeline without slots to refuse writes of shared keys.
+            let must_refuse = present.is_none() && order.mode != WriteMode::Writable;
+            let is_unstamped = order.origin == Origin::Established && !own.is_empty();
+            if is_outdated || is_unstamped && !must_refuse {
                 return;
             }
             // Regions exchange keys by their plain slots, so former key groups must be dissolved first.
@@ -284,6 +290,7 @@ impl Regions {
             conflicts: self.conflict_counts.values().sum(),
             set_aside: self.set_aside,
             set_aside_file: self.set_aside_file.clone(),
+            refusal: role.refuse_write(monotonic_clock()).map(|error| error.to_string()),
         }))
     }
 }

@@ -60,7 +60,8 @@ pub struct NodeOrder {
     /// Patterns of the shared keys. Empty: all keys.
     pub keys: Vec<String>,
     pub mode: WriteMode,
-    /// The other members. A member that is missing here is retired, and its receipt is dropped.
+    /// The other members. Only the step `Retired` ends a membership, because a new master's order may be older than its log.
+    /// The receipt of a member that is missing here is dropped.
     pub peers: Vec<PeerOrder>,
 }
 
@@ -76,7 +77,7 @@ pub enum Origin {
     Replace,
     /// By a copy. The region then writes again what the others had not received of its earlier timeline.
     Return,
-    /// All slots were global already. A master that has no stamps reports that, and begins nothing.
+    /// All slots were global already. A master that has no stamps reports that, and makes no slot global.
     Established,
 }
 
@@ -136,6 +137,9 @@ pub struct NodeProgress {
     /// Values of this region that a join has replaced, and the file on the master's host that has them.
     pub set_aside: u64,
     pub set_aside_file: Option<String>,
+    /// The error with which the node's role refuses writes now, such as for a lack of replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
 }
 
 /// How far a shard has the writes of another member.

@@ -1,6 +1,6 @@
 //! `pollux global`
 
-use api::GlobalToken;
+use api::{GlobalToken, OldKeys};
 use clap::{Args, Subcommand};
 
 use super::at::At;
@@ -142,7 +142,11 @@ pub(crate) struct Join {
     /// With --read-only: go ahead although the instance has keys
     #[arg(long, requires = "read_only", visible_alias = "yes")]
     pub(crate) accept_data_loss: bool,
-    /// Join although the data does not fit into maxmemory or onto the hosts. Keys may be evicted in all regions
+    /// For an instance with data of a former region. `replace` sets its shared keys aside in a file. `share` sends them to all
+    /// regions, also keys that were deleted there [default for a removed region: replace]
+    #[arg(long, value_name = "replace|share", value_parser = old_keys)]
+    pub(crate) old_keys: Option<OldKeys>,
+    /// Join although the data does not fit into maxmemory or onto the hosts, or the numbers of databases differ. Keys may be evicted in all regions
     #[arg(long)]
     pub(crate) force: bool,
     /// Limit of each channel to and from this region, such as 10mb [default: no limit]
@@ -241,4 +245,8 @@ pub(crate) struct Health {
     /// This region must take writes
     #[arg(long)]
     pub(crate) writable: bool,
+}
+
+fn old_keys(text: &str) -> Result<OldKeys, String> {
+    serde_json::from_value(text.into()).map_err(|_| "write replace or share".to_owned())
 }

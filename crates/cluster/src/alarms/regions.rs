@@ -85,6 +85,14 @@ pub(super) fn shut_out(scene: &Scene<'_>) -> Vec<Sign> {
     })
 }
 
+pub(super) fn removed(scene: &Scene<'_>) -> Vec<Sign> {
+    signs(scene, |global| {
+        let GlobalStatus { name, region, .. } = global;
+        let message = format!("region {region} was removed from the global instance {name}");
+        global.region_named(region)?.is_removed.then(|| sign(global, message))
+    })
+}
+
 pub(super) fn clock_off(scene: &Scene<'_>) -> Vec<Sign> {
     let message =
         |it: &RegionStatus| format!("region {} refuses writes: its clock is off", it.name);

@@ -545,6 +545,17 @@ pub const RULES: &[Rule] = &[
         ..PLAIN
     },
     Rule {
+        name: "region-removed",
+        severity: Critical,
+        seconds: 3,
+        is_in_status: true,
+        about: "another region has removed this region",
+        means: "Its clients read old data, and their writes of shared keys are refused.",
+        advice: "Send the clients to another region. Then join again (`pollux global join --help`), or keep the old data (`pollux global leave --help`).",
+        look: regions::removed,
+        ..PLAIN
+    },
+    Rule {
         name: "region-clock-off",
         severity: Critical,
         seconds: 3,

@@ -1,14 +1,17 @@
 //! What users ask for: each function checks a request, and returns the commands and the operation that carry it out.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use api::{
     ApiError, Capability, ChangeGlobal, CreateGlobal, ErrorCode, GlobalToken, JoinGlobal,
-    MissingWrites, PromotePlan, VerifyGlobal,
+    MissingWrites, OldKeys, PromotePlan, VerifyGlobal,
 };
+use base::patterns;
 use base::skew::SKEW_MS_MAX;
 use protocol::global::{GlobalAccess, NodeOrder, Origin, REGIONS_MAX, time_of};
 
+use super::health::{databases, unequal_databases};
 use super::message::Message;
 use super::model::{Departure, Global, JoinRequest};
 use super::orders::order_for;
@@ -89,7 +92,7 @@ fn blank(
     let nodes = shards.flat_map(|shard| &shard.nodes).filter_map(|id| desired.nodes.get(id));
     let mut places = nodes.filter_map(|node| Some(&desired.hosts.get(&node.host)?.place.region));
     let region = region.or(places.find(|region| api::is_name(region))).cloned();
-    let global = Global {
+    let mut global = Global {
         name: name.to_owned(),
         instance: instance.to_owned(),
         version: 0,
@@ -106,7 +109,13 @@ fn blank(
         is_clock_off: false,
         order: None,
     };
-    desired.check_new_global(&global).map_err(|rejected| match rejected {
+    // The new record replaces that of a removed region.
+    let mut before = Cow::Borrowed(desired);
+    if let Some(removed) = desired.globals.get(instance).filter(|old| old.is_removed()) {
+        global.version = removed.version;
+        before.to_mut().globals.remove(instance);
+    }
+    before.check_new_global(&global).map_err(|rejected| match rejected {
         Rejected::NotFound(_) => ApiError::new(ErrorCode::NotFound, rejected.to_string()),
         _ => conflict(rejected.to_string()),
     })?;
@@ -125,6 +134,7 @@ pub fn create(
             "{name:?} is no name: the rules for names of instances apply"
         )));
     }
+    let keys = patterns::split_all(keys);
     if keys.len() > PATTERNS_COUNT_MAX
         || keys.iter().any(|it| !(1..=PATTERN_BYTES_MAX).contains(&it.len()))
     {
@@ -135,7 +145,7 @@ pub fn create(
     }
     let names = (name.as_str(), instance.as_str(), region.as_ref());
     let mut global = blank((desired, observed), names, (access, site.clone()), advertise)?;
-    global.keys.clone_from(keys);
+    global.keys = keys;
     let (gateways, is_read_only) = (Versioned::new(global.gateways()), Versioned::new(false));
     let first = Site { name: global.region(), gateways, is_read_only, is_removed: false };
     global.roster.sites.insert(site.clone(), first);
@@ -152,6 +162,9 @@ pub fn prepare_join(
     site: String,
 ) -> Result<Global, ApiError> {
     check_rate(request.bytes_per_second)?;
+    if request.read_only && request.old_keys == Some(OldKeys::Share) {
+        return Err(invalid("a read-only region shares no keys of its own"));
+    }
     let names = (token.name.as_str(), request.instance.as_str(), request.region.as_ref());
     let mut global = blank(known, names, (token.access.clone(), site), &request.advertise)?;
     global.origin = if request.read_only { Origin::Replace } else { Origin::Join };
@@ -196,6 +209,26 @@ pub fn join(
         );
     }
     Ok(Global { keys: answer.keys, roster: answer.roster, ..global })
+}
+
+/// Refuses a region that differs from the members in its number of databases. Returns a warning if the join is forced.
+pub fn check_databases(
+    desired: &State,
+    joiner: &Global,
+    answer: &Message,
+    force: bool,
+) -> Result<Option<String>, ApiError> {
+    let (region, wanted) = (joiner.region(), answer.report.metrics.databases);
+    let regions = [
+        (region.as_str(), databases(desired, &joiner.instance)),
+        (answer.roster.name_of(&answer.site), wanted),
+    ];
+    match (unequal_databases(regions.into_iter()), wanted) {
+        (Some(why), Some(wanted)) if !force => Err(conflict(why).hint(format!(
+            "join with an instance that was created with --set databases={wanted}, or with --force if no client uses those databases"
+        ))),
+        (warning, _) => Ok(warning),
+    }
 }
 
 impl Region<'_> {
@@ -270,6 +303,12 @@ impl Region<'_> {
 
     pub fn leave(self, force: bool) -> Action {
         let global = self.global;
+        if global.is_removed() {
+            return (
+                Some(global.forget("this region has left after its removal")),
+                GlobalPhase::Depart,
+            );
+        }
         if force || global.is_alone() {
             let why = match global.is_alone() {
                 true => "the last region has left",

@@ -13,16 +13,21 @@
 //! - A new timeline begins only when all active members hold its admission.
 //! - Members do not change in the order of a shard while slots move.
 //! - A region that the others have sealed keeps its order, so its stamps still say what it has written.
+//! - A retired member stays in the order until no shard counts that member.
+//! - A removed region refuses writes of shared keys until a user lets it join again or leave.
 
 pub mod actions;
+mod health;
 mod members;
 pub mod message;
 pub mod model;
+pub mod old_keys;
 pub mod orders;
 pub mod phase;
 pub mod plan;
 pub mod progress;
 pub mod report;
+pub mod restores;
 pub mod roster;
 pub mod seen;
 pub(crate) mod shut_out;

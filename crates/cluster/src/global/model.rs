@@ -67,6 +67,11 @@ impl Global {
         self.inside().is_some_and(|member| member.step == Step::Active)
     }
 
+    /// Whether the other regions have removed this region.
+    pub fn is_removed(&self) -> bool {
+        self.roster.is_removed(&self.site)
+    }
+
     /// Whether this region is active, and no other region is.
     pub fn is_last_active(&self) -> bool {
         self.is_active() && self.peers().all(|member| member.step != Step::Active)

@@ -1,10 +1,11 @@
-//! What the shards of a global instance are told. Orders depend on the state alone.
+//! What the shards of a global instance are told. An order is stored before it is sent.
 
 use protocol::global::{
     ChannelOrder, MemberId, NodeOrder, Origin, PeerOrder, PeerStep, ShardOrder, Target, WriteMode,
 };
 
 use super::model::{Departure, Global};
+use super::report::Region;
 use super::roster::{Member, Step};
 use crate::state::{Shard, State};
 
@@ -49,12 +50,23 @@ pub fn shard_order(desired: &State, shard: &Shard) -> Option<ShardOrder> {
 
 /// The order for a timeline, as the roster has it now. The caller sets the version.
 pub(super) fn order_for(global: &Global, member: MemberId) -> NodeOrder {
+    order_with(global, member, |_| false)
+}
+
+/// `is_counted`: whether a shard may still count this member of a removed region.
+fn order_with(
+    global: &Global,
+    member: MemberId,
+    is_counted: impl Fn(MemberId) -> bool,
+) -> NodeOrder {
     let roster = &global.roster;
     let peer = |other: &Member| {
         let step = match other.step {
             Step::Joining | Step::Active => PeerStep::Admitted,
             Step::Sealed => PeerStep::Sealed,
-            Step::Retired if roster.is_removed(&other.site) => return None,
+            Step::Retired if roster.is_removed(&other.site) && !is_counted(other.id) => {
+                return None;
+            }
             Step::Retired => PeerStep::Retired,
         };
         (other.site != global.site).then_some(PeerOrder { member: other.id, step })
@@ -70,7 +82,7 @@ pub(super) fn order_for(global: &Global, member: MemberId) -> NodeOrder {
 }
 
 fn mode(global: &Global) -> WriteMode {
-    match (global.is_clock_off, global.is_read_only()) {
+    match (global.is_clock_off, global.is_read_only() || global.is_removed()) {
         (true, _) => WriteMode::ClockOff,
         (false, true) => WriteMode::ReadOnly,
         (false, false) => WriteMode::Writable,
@@ -78,12 +90,18 @@ fn mode(global: &Global) -> WriteMode {
 }
 
 /// The order that should replace the stored one, with the stored version. `None`: the stored order is up to date.
-pub(super) fn next_order(desired: &State, global: &Global) -> Option<NodeOrder> {
+pub(super) fn next_order(region: Region<'_>) -> Option<NodeOrder> {
+    let Region { desired, global, .. } = region;
     let order = global.order.as_ref()?;
-    let next = match global.inside().is_none() || desired.is_moving_slots(&global.instance) {
-        true => NodeOrder { mode: mode(global), ..order.clone() },
-        false => NodeOrder { version: order.version, ..order_for(global, order.member) },
-    };
+    let mut next = NodeOrder { mode: mode(global), ..order.clone() };
+    let may_change_members = !desired.is_moving_slots(&global.instance);
+    if may_change_members && global.is_removed() {
+        // No region will confirm a write again, so the shards keep neither stamps nor log.
+        next.peers.iter_mut().for_each(|peer| peer.step = PeerStep::Retired);
+    } else if may_change_members && global.inside().is_some() {
+        let members = order_with(global, order.member, |member| region.may_count(member));
+        next = NodeOrder { version: order.version, ..members };
+    }
     (next != *order).then_some(next)
 }
 

@@ -10,6 +10,7 @@ use super::model::{Departure, Global};
 use super::orders::{next_order, order_for};
 use super::report::Region;
 use super::roster::{Roster, Step};
+use super::view::removal_notice;
 use super::{members, shut_out};
 use crate::observed::Observed;
 use crate::state::{Command, State};
@@ -24,7 +25,10 @@ pub fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
 
 fn next(region: Region<'_>) -> Option<Command> {
     let global = region.global;
-    if global.roster.is_removed(&global.site) {
+    if awaits_decision(global) {
+        return reorder(region);
+    }
+    if global.is_removed() {
         return Some(global.forget(match global.departure {
             Some(Departure::Leave) => "this region has left",
             Some(Departure::Return) | None => "another region has removed this region",
@@ -74,8 +78,22 @@ fn step_outside(global: &Global, message: &Message) -> Command {
     };
     let by = message.roster.name_of(&message.site);
     let event = format!("region {by} has ended the timeline of this region, which joins again");
-    let event = (!message.roster.is_removed(&global.site)).then_some(event);
-    Global { roster: message.roster.clone(), origin, ..global.clone() }.store(event)
+    let new = Global { roster: message.roster.clone(), origin, ..global.clone() };
+    let event = if new.is_removed() { removal_news(&new) } else { Some(event) };
+    new.store(event)
+}
+
+/// Whether a removed region keeps its record, and refuses writes. The clients of an instance whose first join has not
+/// ended expect no other region to get their writes.
+fn awaits_decision(global: &Global) -> bool {
+    global.is_removed()
+        && global.departure != Some(Departure::Leave)
+        && global.order.is_some()
+        && global.origin != Origin::Join
+}
+
+fn removal_news(global: &Global) -> Option<String> {
+    awaits_decision(global).then(|| removal_notice(global))
 }
 
 /// What has changed in a roster, for an event.
@@ -120,8 +138,10 @@ fn follow_roster(region: Region<'_>) -> Option<Command> {
     };
     let rank = |message: &&&Message| (is_sealed(message), message.member.map(|id| id.timeline));
     let roster = &informed.iter().min_by_key(rank)?.roster;
-    (*roster != global.roster)
-        .then(|| Global { roster: roster.clone(), ..global.clone() }.store(None))
+    let new =
+        (*roster != global.roster).then(|| Global { roster: roster.clone(), ..global.clone() })?;
+    let event = removal_news(&new);
+    Some(new.store(event))
 }
 
 fn with_order(desired: &State, mut global: Global, order: NodeOrder) -> Global {
@@ -130,7 +150,7 @@ fn with_order(desired: &State, mut global: Global, order: NodeOrder) -> Global {
 }
 
 fn reorder(region: Region<'_>) -> Option<Command> {
-    let order = next_order(region.desired, region.global)?;
+    let order = next_order(region)?;
     Some(with_order(region.desired, region.global.clone(), order).store(None))
 }
 

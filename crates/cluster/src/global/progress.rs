@@ -14,12 +14,13 @@ use super::roster::Step;
 /// `region`: `None` if the instance is no longer global. The result is a text for the user.
 pub fn of(phase: &GlobalPhase, region: Option<Region<'_>>) -> Result<Progress<String>, ApiError> {
     let ended = |text: &str| Err(ApiError::new(ErrorCode::Conflict, text));
-    let Some(region) = region else {
-        return match phase {
-            GlobalPhase::Drain { .. } | GlobalPhase::Depart => Ok(Progress::Done(
+    let is_leaving = matches!(phase, GlobalPhase::Drain { .. } | GlobalPhase::Depart);
+    let Some(region) = region.filter(|it| is_leaving || !it.global.is_removed()) else {
+        return match is_leaving {
+            true => Ok(Progress::Done(
                 "this region has left, and its instance keeps its data".to_owned(),
             )),
-            _ => ended("this region has left the global instance meanwhile, or was removed"),
+            false => ended("this region has left the global instance meanwhile, or was removed"),
         };
     };
     let global @ Global { name, instance, roster, .. } = region.global;
@@ -29,6 +30,10 @@ pub fn of(phase: &GlobalPhase, region: Option<Region<'_>>) -> Result<Progress<St
             return ended("this region leaves the global instance");
         }
         GlobalPhase::Found | GlobalPhase::Join if global.origin == Origin::Established => {
+            // The shards may have refused writes during the copy.
+            if let Some(why) = waits_for_shard(region) {
+                return Ok(Progress::Waiting(99, why));
+            }
             let metrics = region.report().metrics;
             let mut text = format!("instance {instance} is region {} of {name}", global.region());
             if metrics.set_aside > 0 {
@@ -68,7 +73,15 @@ pub fn of(phase: &GlobalPhase, region: Option<Region<'_>>) -> Result<Progress<St
         }
         GlobalPhase::Remove { site } => match roster.newest(site).map(|member| member.step) {
             None | Some(Step::Retired) if roster.is_removed(site) => {
-                Progress::Done(format!("region {} is removed from {name}", roster.name_of(site)))
+                match roster.newest(site).is_some_and(|member| region.may_count(member.id)) {
+                    true => {
+                        Progress::Waiting(90, "waits until the shards have retired it".to_owned())
+                    }
+                    false => Progress::Done(format!(
+                        "region {} is removed from {name}",
+                        roster.name_of(site)
+                    )),
+                }
             }
             _ if roster.is_removed(site) => {
                 Progress::Waiting(50, removal_held_by(region).unwrap_or_default())
@@ -84,7 +97,7 @@ pub fn of(phase: &GlobalPhase, region: Option<Region<'_>>) -> Result<Progress<St
 
 fn waits_for_shard(region: Region<'_>) -> Option<String> {
     let version = region.global.order.as_ref()?.version;
-    if next_order(region.desired, region.global).is_some() {
+    if next_order(region).is_some() {
         return Some("tells the shards".to_owned());
     }
     let follows =

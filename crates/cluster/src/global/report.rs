@@ -9,6 +9,7 @@ use protocol::global::{
 };
 use sha2::{Digest, Sha256};
 
+use super::health::databases;
 use super::message::{Message, Report};
 use super::model::Global;
 use super::roster::{Member, Step};
@@ -61,6 +62,18 @@ impl<'a> Region<'a> {
         let version = self.global.order.as_ref().map_or(u64::MAX, |order| order.version);
         let holds = |it: &NodeProgress| it.held_version >= version && it.global_slots >= it.slots;
         self.serving_shards().find(|shard| !self.progress(shard).is_some_and(holds))
+    }
+
+    /// Whether a shard, or a successor of its master, may still wait for the confirmations of a member.
+    pub(super) fn may_count(self, member: MemberId) -> bool {
+        let mut ordered = self.global.order.iter().flat_map(|order| &order.peers);
+        let is_pending = ordered.find(|peer| peer.member == member).is_some_and(|peer| {
+            peer.step != PeerStep::Retired || self.shard_without_order().is_some()
+        });
+        // The order may not name the member: a copy brings the members of its donor, and 0.4.0 retired no removed member.
+        let mut reported =
+            self.shards().filter_map(|it| self.progress(it)).flat_map(|it| &it.peers);
+        is_pending || reported.any(|peer| peer.member == member)
     }
 
     /// The lowest value among the shards. `None`: a shard does not report.
@@ -141,6 +154,9 @@ impl<'a> Region<'a> {
         let mut metrics = RegionMetrics {
             endpoints: instance.map(|it| self.desired.endpoints(it)).unwrap_or_default(),
             is_serving: self.serving_shards().all(serves),
+            outage: self.outage(),
+            refusal: self.refusal(),
+            databases: databases(self.desired, &self.global.instance),
             shards: u16::try_from(self.shards().count()).unwrap_or(u16::MAX),
             ..RegionMetrics::default()
         };
@@ -224,7 +240,7 @@ impl<'a> Region<'a> {
     /// What keeps this region from being active.
     fn join_held_by(self) -> Option<String> {
         let Global { roster, site, .. } = self.global;
-        if self.global.is_active() {
+        if self.global.is_active() || self.global.is_removed() {
             return None;
         }
         if self.global.inside().is_some() {

@@ -1,14 +1,14 @@
 //! A global instance as users see it.
 
 use api::{ChannelStatus, GlobalStatus, REGION_SILENT_MS, RegionState, RegionStatus};
-use base::Tick;
+use base::{Tick, patterns};
 use protocol::global::{ChannelPhase, MemberId, time_of};
 
 use super::message::Report;
-use super::model::Departure;
+use super::model::{Departure, Global};
 use super::report::Region;
 use super::roster::{Member, Step};
-use super::{members, shut_out};
+use super::{health, members, shut_out};
 use crate::observed::Observed;
 use crate::state::State;
 
@@ -23,18 +23,29 @@ pub fn status(
     Some(Region { desired, observed, global, now }.status())
 }
 
+/// What a removed region tells its users.
+pub(super) fn removal_notice(global: &Global) -> String {
+    format!(
+        "another region has removed this region, which has old data and refuses writes of shared keys. \
+         `pollux global join` gets the present data; `pollux global leave {}` keeps the old data as an ordinary instance",
+        global.name
+    )
+}
+
 impl<'a> Region<'a> {
     pub fn status(self) -> GlobalStatus {
         let (global, own) = (self.global, self.report());
         let roster = &global.roster;
+        // A removed region hears nothing of the others any more.
+        let is_member = !global.is_removed();
         let newest = roster.sites.keys().filter_map(|site| roster.newest(site));
         let shown = newest.filter(|it| it.step < Step::Retired || !roster.is_removed(&it.site));
-        let others = shown.filter(|member| member.site != global.site);
+        let others = shown.filter(|member| is_member && member.site != global.site);
         let mut regions: Vec<RegionStatus> = others.map(|it| self.other_region(it)).collect();
         regions.push(self.own_region(&own));
         regions.sort_by(|one, other| one.name.cmp(&other.name));
         let pairs = roster.live().flat_map(|from| roster.live().map(move |to| (from, to)));
-        let pairs = pairs.filter(|(from, to)| from.id != to.id);
+        let pairs = pairs.filter(|(from, to)| is_member && from.id != to.id);
         let mut channels: Vec<ChannelStatus> =
             pairs.map(|(from, to)| self.channel(from, to, &own)).collect();
         channels.sort_by(|one, other| (&one.from, &one.to).cmp(&(&other.from, &other.to)));
@@ -60,6 +71,7 @@ impl<'a> Region<'a> {
         let newest = global.roster.newest(&global.site);
         let state = match (global.departure, newest.map(|member| member.step)) {
             (Some(Departure::Leave), _) => RegionState::Leaving,
+            _ if global.is_removed() => RegionState::Leaving,
             (None, _) if global.is_active() => RegionState::Active,
             (_, None | Some(Step::Joining)) => RegionState::Joining,
             (_, Some(Step::Active | Step::Sealed | Step::Retired)) => RegionState::ShutOut,
@@ -71,6 +83,7 @@ impl<'a> Region<'a> {
             member: newest.map_or(MemberId { region: 0, timeline: 0 }, |member| member.id),
             state,
             is_read_only: global.is_read_only(),
+            is_removed: global.is_removed(),
             gateways: global.gateways(),
             heard_ms_ago: Some(0),
             clock_offset_ms: Some(0),
@@ -101,6 +114,7 @@ impl<'a> Region<'a> {
             member: member.id,
             state,
             is_read_only: roster.is_read_only(site),
+            is_removed: false,
             gateways: roster
                 .sites
                 .get(site)
@@ -153,6 +167,9 @@ impl<'a> Region<'a> {
 
     fn problems(self, regions: &[RegionStatus], channels: &[ChannelStatus]) -> Vec<String> {
         let Region { global, observed, now, .. } = self;
+        if global.is_removed() {
+            return vec![removal_notice(global)];
+        }
         if now.ms_since(observed.leading_since) < REGION_SILENT_MS {
             return Vec::new();
         }
@@ -168,6 +185,15 @@ impl<'a> Region<'a> {
                 let why = held_by.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
                 problems.push(format!("region {name} is shut out, and joins again by itself{why}"));
             }
+        }
+        problems.extend(health::unequal_databases(
+            regions.iter().map(|it| (it.name.as_str(), it.metrics.databases)),
+        ));
+        // Only 0.4.0 has stored such a word undivided.
+        for word in global.keys.iter().filter(|word| patterns::split(word).len() > 1) {
+            problems.push(format!(
+                "{word:?} is one pattern in this global instance: create the global instance again to share the keys of each part"
+            ));
         }
         let is_up = |name: &str| {
             regions

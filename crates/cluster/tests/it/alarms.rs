@@ -98,7 +98,7 @@ fn interrupt_migration(world: &mut World, lasted_ms: u64) {
 fn two_regions() -> Value {
     let region = |name: &str| {
         json!({"name": name, "member": {"region": 0, "timeline": 1}, "state": "active", "gateways": [],
-            "is_read_only": false, "heard_ms_ago": 0, "is_clock_off": false,
+            "is_read_only": false, "heard_ms_ago": 0, "is_clock_off": false, "is_removed": false,
             "metrics": {"shards": 1, "stamp_bytes": 0, "set_aside": 0}})
     };
     let channel = |from: &str, to: &str| {

@@ -100,3 +100,15 @@ pub(super) fn take_back_join(state: &State, site: &str) -> Option<(Vec<Command>,
     let left = format!("this region leaves {}, and keeps what it has copied", global.name);
     Some((vec![global.depart()], left))
 }
+
+/// Ends the record of a removed region whose instance a user deletes. No other region waits for that instance.
+pub(crate) async fn forget_removed(
+    controller: &Controller,
+    instance: &str,
+) -> Result<(), ApiError> {
+    let state = controller.consensus.state();
+    if let Some(global) = state.globals.get(instance).filter(|global| global.is_removed()) {
+        commit(controller, global.forget("this region has left after its removal")).await?;
+    }
+    Ok(())
+}

@@ -18,6 +18,7 @@ use api::{
 use base::{UnixMs, clock};
 use cluster::backups::model::{BackupChange, Backups};
 use cluster::backups::{self, Archiving, LastWrites};
+use cluster::global::restores;
 use cluster::instances::fit;
 use cluster::operations::model::{Phase, RECENT_MS, Restore, is_recent};
 use cluster::restore::model::{RecoveryChange, Restoration};
@@ -87,7 +88,7 @@ pub(super) async fn plan(
     };
     match &request.into {
         Destination::Keys(_) => return restore_keys::check(runner, restore).await,
-        Destination::InPlace => {}
+        Destination::InPlace => restore.warnings.extend(overruled(runner)),
         Destination::New { name: new, .. } => {
             // With the ID in the policy, a host refuses another key in the key file.
             let named = StoreName::parse(store);
@@ -411,6 +412,11 @@ async fn finish(
     }
     let (at_ms, bytes) = (plan.at_ms, plan.bytes);
     runner.done(Restored { instance, endpoint, at_ms, shards, bytes, warnings }).await
+}
+
+/// The warning that other regions will replace the data of a restore in place.
+pub(super) fn overruled(runner: &Runner) -> Option<String> {
+    restores::warning(&runner.controller.consensus.state(), runner.name())
 }
 
 /// Warnings about shards whose restored data does not fit into `maxmemory`.

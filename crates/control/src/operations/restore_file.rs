@@ -66,7 +66,8 @@ pub(super) async fn check(runner: &Runner, request: &RestoreFile) -> Result<(), 
         Usage { keys: survey.plan.keys, data_bytes: survey.plan.data_bytes, ..Usage::default() };
     let findings =
         controller.with(|_, seen, _| fit::check_migration(&after, seen, (&new, true), added))?;
-    let (warnings, shards) = (judge(findings, force)?, old.shards.len());
+    let (mut warnings, shards) = (judge(findings, force)?, old.shards.len());
+    warnings.extend(restore::overruled(runner));
     let result =
         Restored { instance: name.to_owned(), endpoint: None, at_ms, shards, bytes, warnings };
     if dry_run {

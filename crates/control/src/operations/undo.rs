@@ -12,7 +12,7 @@ use cluster::restore::recovery::{Damage, stand_in};
 use cluster::restore::recycle_bin::{ended, is_stopped};
 use cluster::state::Command;
 
-use super::restore::{Loaded, check_not_replaced, home, overfull, until_served};
+use super::restore::{Loaded, check_not_replaced, home, overfull, overruled, until_served};
 use super::restore_plan::plan_up_to_writes;
 use super::restore_room::{self, Stored};
 use super::runner::{Runner, conflict};
@@ -106,7 +106,9 @@ pub(super) async fn start_former(runner: &Runner, result: &Restored) -> Result<(
     let (name, new) = (runner.name(), stand_in(runner.name()));
     match until_served(runner, &new).await? {
         Loaded::Serves(endpoint) => {
-            let warnings = [result.warnings.clone(), overfull(&runner.controller, name)?].concat();
+            let mut warnings =
+                [result.warnings.clone(), overfull(&runner.controller, name)?].concat();
+            warnings.extend(overruled(runner));
             runner.done(Restored { endpoint: Some(endpoint), warnings, ..result.clone() }).await
         }
         // This is the only copy of the data, so the instance is kept, and continues to start when the problem is gone.

@@ -47,7 +47,7 @@ fn pairs(state: &State) -> Vec<Pair> {
         let others = global.roster.present().filter(|(site, _)| *site != global.site);
         others.map(|(site, _)| (global.site.clone(), site.to_owned())).collect()
     };
-    state.globals.values().flat_map(of).collect()
+    state.globals.values().filter(|global| !global.is_removed()).flat_map(of).collect()
 }
 
 async fn keep_calling(controller: Arc<Controller>, (own, other): Pair) {

@@ -12,15 +12,16 @@ use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
+use base::patterns;
 use browser::{InstanceClient, RequestKind};
-use cluster::global::actions;
 use cluster::global::message::Message;
 use cluster::global::model::Global;
 use cluster::global::phase::GlobalPhase;
 use cluster::global::report::Region;
 use cluster::global::roster::Step;
+use cluster::global::{actions, old_keys};
 use cluster::instances::fit;
-use protocol::global::GlobalAccess;
+use protocol::global::{GlobalAccess, Origin};
 
 use super::app::App;
 use super::failure::{Failure, parse, parse_or_default};
@@ -61,6 +62,10 @@ fn random<const BYTES: usize>() -> Result<String, ApiError> {
     Ok(base::hex::encode(&bytes))
 }
 
+fn new_site(app: &App) -> Result<String, ApiError> {
+    Ok(old_keys::site_id(app.controller.cluster, &random::<8>()?))
+}
+
 fn token_of(global: &Global) -> String {
     let (name, access) = (global.name.clone(), global.access.clone());
     GlobalToken { name, access, gateways: global.gateways() }.to_string()
@@ -86,7 +91,7 @@ async fn create(
     body: Bytes,
 ) -> Result<Json<GlobalInvite>, Failure> {
     let request: CreateGlobal = parse(&body)?;
-    let random = (GlobalAccess { id: random::<8>()?, secret: random::<32>()? }, random::<8>()?);
+    let random = (GlobalAccess { id: random::<8>()?, secret: random::<32>()? }, new_site(&app)?);
     let mut global = app
         .controller
         .with(|state, seen, _| actions::create((state, seen), &request, random))??;
@@ -96,7 +101,24 @@ async fn create(
     let action = (Some(global.clone().store(Some(event))), GlobalPhase::Found);
     let what = (OperationKind::GlobalCreate, description, actor.who.as_str());
     let operation = begin(&app.controller, &what, &global, action).await?;
-    Ok(Json(GlobalInvite { token: token_of(&global), operation: Some(operation) }))
+    // The global instance exists, also if its keys cannot be read now.
+    let unmatched = unmatched_patterns(&app, &global).await.unwrap_or_default();
+    let warnings = Vec::from_iter(patterns::warning(&unmatched));
+    Ok(Json(GlobalInvite { token: token_of(&global), operation: Some(operation), warnings }))
+}
+
+async fn unmatched_patterns(app: &App, global: &Global) -> Result<Vec<String>, ApiError> {
+    let client = InstanceClient::begin(&app.browser, &global.instance, RequestKind::Read).await?;
+    browser::unmatched_patterns(&client, &global.keys).await
+}
+
+async fn has_keys(app: &App, instance: &str) -> Result<bool, ApiError> {
+    InstanceClient::begin(&app.browser, instance, RequestKind::Read).await?.has_keys().await
+}
+
+async fn may_have_shared_keys(app: &App, global: &Global) -> Result<bool, ApiError> {
+    Ok(has_keys(app, &global.instance).await?
+        && (global.keys.is_empty() || unmatched_patterns(app, global).await? != global.keys))
 }
 
 async fn token(
@@ -106,7 +128,7 @@ async fn token(
     let token = with_region(&app.controller, &name, |region| {
         region.check_active().map(|()| token_of(region.global))
     });
-    Ok(Json(GlobalInvite { token: token?, operation: None }))
+    Ok(Json(GlobalInvite { token: token?, operation: None, warnings: Vec::new() }))
 }
 
 async fn join(
@@ -116,18 +138,26 @@ async fn join(
 ) -> JobAnswer {
     let request: JoinGlobal = parse(&body)?;
     let invalid = |error: NoGlobalToken| ApiError::new(ErrorCode::Invalid, error.to_string());
-    let (token, site): (GlobalToken, _) = (request.token.parse().map_err(invalid)?, random::<8>()?);
+    let (token, site): (GlobalToken, _) =
+        (request.token.parse().map_err(invalid)?, new_site(&app)?);
     let global = app
         .controller
         .with(|state, seen, _| actions::prepare_join((state, seen), (&request, &token), site))??;
-    if request.read_only && !request.accept_data_loss {
+    if request.read_only && !request.accept_data_loss && request.old_keys.is_none() {
         check_empty(&app, &request.instance).await?;
     }
     until_measured(&app.controller, &request.instance).await?;
     let (answer, offset_ms) = regions::look(&token).await?;
     let mut global = actions::join(global, &request, (answer.clone(), offset_ms))?;
-    let warnings = check_room(&app, &request, &answer)?;
     global.servers = app.regions.prepare().await?;
+    let former = old_keys::former_region(&global, &answer);
+    let has_old_keys = former.is_some() && may_have_shared_keys(&app, &global).await?;
+    let former = former.filter(|_| has_old_keys);
+    let state = app.controller.consensus.state();
+    let mut warnings =
+        Vec::from_iter(old_keys::decide(&state, &mut global, request.old_keys, former)?);
+    warnings.extend(actions::check_databases(&state, &global, &answer, request.force)?);
+    warnings.extend(check_room(&app, &global, &answer, request.force)?);
     let description = format!("join the global instance {}", global.name);
     let event = format!("instance {} asks to join", global.instance);
     let action = (Some(global.clone().store(Some(event))), GlobalPhase::Join);
@@ -137,14 +167,21 @@ async fn join(
 }
 
 /// Refuses a join without room. The size of the keys that patterns select is not known, so there it only warns.
-fn check_room(app: &App, request: &JoinGlobal, answer: &Message) -> Result<Vec<String>, ApiError> {
-    let (own, region) =
-        ((request.instance.as_str(), request.read_only), answer.roster.name_of(&answer.site));
+fn check_room(
+    app: &App,
+    global: &Global,
+    answer: &Message,
+    force: bool,
+) -> Result<Vec<String>, ApiError> {
+    let (own, region) = (
+        (global.instance.as_str(), global.origin == Origin::Replace),
+        answer.roster.name_of(&answer.site),
+    );
     let findings = app
         .controller
         .with(|state, seen, _| fit::check_join(state, seen, own, (region, answer.report.size)))?;
     if answer.keys.is_empty() {
-        return judge(findings, request.force);
+        return judge(findings, force);
     }
     Ok(findings
         .into_warnings()
@@ -155,8 +192,7 @@ fn check_room(app: &App, request: &JoinGlobal, answer: &Message) -> Result<Vec<S
 
 /// A read-only region writes nothing, so its own values of shared keys would be lost.
 async fn check_empty(app: &App, instance: &str) -> Result<(), ApiError> {
-    let client = InstanceClient::begin(&app.browser, instance, RequestKind::Read).await?;
-    if !client.has_keys().await? {
+    if !has_keys(app, instance).await? {
         return Ok(());
     }
     let text = format!(

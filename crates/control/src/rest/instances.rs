@@ -31,6 +31,7 @@ use super::{conversion, deleted, settings as changing, specs};
 use crate::changes::commit::{after_commit, commit, not_proposed};
 use crate::changes::facts::{hash_seed, no_instance, require_masters, taken_ports};
 use crate::changes::{fit, free};
+use crate::operations::global::forget_removed;
 use crate::operations::{cutover, restore, runner};
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<InstanceStatus>>, Failure> {
@@ -395,6 +396,7 @@ pub(super) async fn delete(
     };
     restore::check_not_replaced(&app.controller, &name)?;
     cutover::abandon(&app.controller, &name, &actor.who).await?;
+    forget_removed(&app.controller, &name).await?;
     let is_for_good = app
         .controller
         .with(|state, observed, _| now || deleted::has_nothing(state, observed, &name))?;

@@ -12,6 +12,7 @@ use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use base::calendar::DateTime;
 use cluster::backups;
+use cluster::global::restores;
 use cluster::operations::model::{Operation, Phase};
 use cluster::restore::model::KeysRestored;
 use serde::Deserialize;
@@ -61,6 +62,7 @@ pub(super) async fn restore(
         }
         Destination::InPlace | Destination::Keys(_) => check_living(&app, &name)?,
     }
+    restores::check(&app.controller.consensus.state(), &name, &request)?;
     let is_clone = request.target == Target::Newest && request.store.is_none();
     let (kind, text) = match &request.into {
         _ if request.dry_run => (OperationKind::Query, format!("plan a restore of {name}")),

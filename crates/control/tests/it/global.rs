@@ -16,7 +16,8 @@ struct Site {
 
 fn progress(ShardOrder { node, .. }: &ShardOrder) -> Box<NodeProgress> {
     let all = SlotPosition { slots: SlotRange { start: 0, end: 16384 }, stamp: 0 };
-    let peers = node.peers.iter().map(|peer| PeerProgress {
+    let counted = node.peers.iter().filter(|peer| peer.step != PeerStep::Retired);
+    let peers = counted.map(|peer| PeerProgress {
         member: peer.member,
         received: 0,
         sealed: (peer.step == PeerStep::Sealed).then(|| vec![all]),
@@ -39,6 +40,7 @@ fn progress(ShardOrder { node, .. }: &ShardOrder) -> Box<NodeProgress> {
         conflicts: 0,
         set_aside: 0,
         set_aside_file: None,
+        refusal: None,
     })
 }
 

@@ -113,6 +113,7 @@ async fn create(args: Create) -> Result<()> {
     if let Some(id) = invite.operation {
         say(watch::result_of::<String>(&cluster.client, id, false).await?);
     }
+    invite.warnings.iter().for_each(|warning| say(format_args!("warning: {warning}")));
     cluster.print(&invite, |GlobalInvite { token, .. }| {
         format!(
             "The token opens all shared data: keep it like a password. In each other region, run\n  \
@@ -130,6 +131,7 @@ async fn join(args: Join) -> Result<()> {
         region: args.part.region,
         read_only: args.read_only,
         accept_data_loss: args.accept_data_loss,
+        old_keys: args.old_keys,
         force: args.force,
         advertise: args.part.advertise,
         bytes_per_second: args.bytes_per_second.unwrap_or(0),

@@ -4,6 +4,7 @@ use api::{
     ChannelStatus, GlobalConflict, GlobalStatus, KeyDifference, MissingWrites, PromotePlan,
     RegionComparison, RegionState, RegionStatus,
 };
+use base::patterns;
 use base::text::{lasted, size};
 use protocol::global::{ChannelPhase, Conflict};
 
@@ -43,11 +44,15 @@ pub(super) fn status(global: &GlobalStatus) -> String {
     let GlobalStatus { name, instance, region, keys, .. } = global;
     let mut lines: Vec<String> =
         global.problems.iter().map(|it| format!("warning: {it}")).collect();
+    let keys: Vec<String> = keys.iter().map(|pattern| patterns::escape(pattern)).collect();
     let keys = if keys.is_empty() { "all keys".to_owned() } else { keys.join(" ") };
     lines.push(format!("{name}: instance {instance} is region {region}, and shares {keys}\n"));
     lines.push(regions(&global.regions));
     for RegionStatus { name, held_by, metrics, .. } in &global.regions {
         lines.extend(held_by.iter().map(|why| format!(" region {name} waits: {why}")));
+        lines.extend(
+            metrics.refusal.iter().map(|why| format!(" region {name} refuses writes: {why}")),
+        );
         if metrics.set_aside > 0 {
             let (count, files) = (metrics.set_aside, metrics.set_aside_files.join(", "));
             lines.push(format!(" region {name} has set {count} of its values aside: {files}"));
@@ -68,6 +73,7 @@ fn regions(regions: &[RegionStatus]) -> String {
     for region in regions {
         let metrics = &region.metrics;
         let mut state = match region.state {
+            _ if region.is_removed => "removed".to_owned(),
             RegionState::Joining => format!("joining, {} %", metrics.copied_percent),
             state => state.to_string(),
         };
@@ -79,6 +85,7 @@ fn regions(regions: &[RegionStatus]) -> String {
         let writes = match (region.is_read_only, region.is_clock_off) {
             (true, _) => "read-only",
             (false, true) => "refused: clock",
+            _ if region.is_removed || metrics.refusal.is_some() => "refused",
             (false, false) => "yes",
         };
         table.add_row([
@@ -184,6 +191,9 @@ pub(super) fn comparisons(found: &[RegionComparison]) -> String {
                 "region {region}: {differing_keys} of {keys} keys DIFFER, {repaired_keys} repaired"
             ),
         };
+        if keys + differing_keys == 0 {
+            line += "; no key is shared";
+        }
         if one.unsettled_keys > 0 {
             line += &format!("; not compared, because just written: {}", one.unsettled_keys);
         }

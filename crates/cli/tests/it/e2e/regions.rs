@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use testkit::at_rest;
 use testkit::client::{Client, Response};
 use testkit::cluster::{self, list};
 use testkit::differential::{Peer, Script};
@@ -37,6 +38,25 @@ fn link(first: &Site, create: &str, second: &Site, join: &str) {
     let made = told(first, &format!("global create default --instance default{create}"));
     let token = made["token"].as_str().expect("a token");
     second.run_line(&format!("global join {token} --instance default{join}"));
+}
+
+/// The command with which another region joins `member`.
+fn join_line(member: &Site) -> String {
+    format!("global join {} --instance default", member.run_line("global token default").trim())
+}
+
+#[track_caller]
+fn refused(site: &Site, line: &str, says: &str) {
+    let output = attempt(site, line);
+    let is_said = String::from_utf8_lossy(&output.stderr).contains(says);
+    assert!(!output.status.success() && is_said, "{output:?}");
+}
+
+#[track_caller]
+fn assert_clean(site: &Site) {
+    if let Err(error) = at_rest::check(site, "default") {
+        panic!("{error}\n{}", site.everything_printed());
+    }
 }
 
 fn told(site: &Site, line: &str) -> Value {
@@ -133,7 +153,9 @@ fn instances_with_data_join_pause_resume_and_part() {
     let (a, b) = (region("a", SINGLE), region("b", SINGLE));
     say(&a, "MSET cart:a 1 cart:both of-a queue of-a");
     say(&b, "MSET cart:b 2 cart:both of-b queue of-b");
-    link(&a, " --keys cart:*", &b, "");
+    let made = told(&a, "global create default --instance default --keys cart:*,typo:*");
+    assert_eq!(made["warnings"], json!(["no key matches the pattern 'typo:*'"]));
+    b.run_line(&join_line(&a));
     wait_reply(&a, "GET cart:b", "2");
     assert_eq!([say(&b, "GET cart:a"), say(&b, "GET cart:both")], ["1", "of-a"]);
     assert_eq!([say(&a, "GET queue"), say(&b, "GET queue")], ["of-a", "of-b"]);
@@ -166,6 +188,15 @@ fn instances_with_data_join_pause_resume_and_part() {
     assert_eq!([say(&a, "GET cart:last"), say(&b, "GET cart:a")], ["1", "21"]);
     assert_eq!(told(&b, "global list"), json!([]));
     wait_status(&a, "/channels", &json!([]));
+
+    say(&a, "DEL cart:last");
+    refused(&b, &join_line(&a), "old data of the former region b");
+    b.run_line(&format!("{} --old-keys replace", join_line(&a)));
+    assert_eq!(
+        [say(&b, "GET cart:last"), say(&b, "GET queue"), say(&b, "INCR cart:a")],
+        ["nil", "of-b", "22"]
+    );
+    assert_clean(&a);
 }
 
 /// Increments 16 counters in turn until `is_over`. Returns the least and the most that their sum may be.
@@ -221,6 +252,7 @@ fn counters_stay_exact_through_a_failover_and_a_scaling() {
         sums => Some(format!("{sums:?}")),
     });
     a.run_line("global verify default");
+    assert_clean(&b);
 }
 
 /// Increments each counter until that is acknowledged. Returns a counter for each attempt that may have counted as well.
@@ -276,6 +308,7 @@ fn journey_each_acknowledged_increment_counts_once_through_a_pause_and_killed_ma
         let is_right = value.parse().is_ok_and(|value| (2..=most).contains(&value));
         assert!(is_right, "n:{counter} is {value}; without a reply: {unanswered:?}");
     }
+    at_rest::check_with_operations(&a, "default").expect("clean");
     println!("{} INCRs were acknowledged, and {} more were not", 2 * COUNTERS, unanswered.len());
 }
 
@@ -318,6 +351,16 @@ fn a_read_only_region_takes_over_and_the_old_one_rejoins() {
     a.kill_all();
     b.run_line("global remove default a --yes");
     wait_status(&b, "/channels", &json!([]));
+    say(&b, "DEL before");
+    assert_clean(&b);
+    a.up(&[]);
+    wait_status(&a, "/regions/0/is_removed", &json!(true));
+    refused(&a, "global health default", "was removed");
+    a.run_line(&join_line(&b));
+    assert_eq!(
+        [say(&a, "GET before"), say(&b, "GET before"), say(&a, "SET back 1")],
+        ["nil", "nil", "OK"]
+    );
 }
 
 #[test]
@@ -342,13 +385,27 @@ fn a_spoiled_key_is_found_and_repaired_and_a_restored_region_catches_up() {
     say(&a, "DEL removed");
     wait_reply(&a, "GET later", "7");
     let id = backup["id"].as_str().expect("a backup");
-    b.run_line(&format!("restore default --backup {id} --in-place"));
+    let said = b.run_line(&format!("restore default --backup {id} --in-place"));
+    assert!(said.contains("do not last"), "{said}");
     wait_reply(&b, "GET later", "7");
     wait_reply(&b, "GET removed", "nil");
     wait_status(&b, "/regions/1/state", &json!("active"));
     assert_eq!(differing_keys(&a), 0, "at once, before a has heard that b is active");
     wait_reply(&b, "SET restored 1", "OK");
     wait_reply(&a, "GET restored", "1");
+
+    say(&a, "FLUSHALL");
+    wait_reply(&b, "DBSIZE", "0");
+    say(&b, "SET newer 1");
+    let undo = eventually("the event of the flush", || {
+        let events = a.run_line("events");
+        Some(events.split_once("To undo it: `pollux ")?.1.split_once('`')?.0.to_owned())
+    });
+    refused(&a, &undo.replace("--keys '*' --keep-new", "--in-place"), &undo);
+    let said = a.run_line(&undo.replace("'*'", "ke*,lat* --dry-run"));
+    assert!(said.contains("2 keys would be added"), "{said}");
+    a.run_line(&undo.replace('\'', ""));
+    wait_reply(&b, "EXISTS key later restored newer", "4");
     assert_eq!(differing_keys(&a), 0);
 }
 
@@ -413,6 +470,7 @@ fn random_writes_of_all_commands_converge() {
         settle(&a, &b);
         assert_eq!(differing_keys(&a), 0, "{:?}", attempt(&a, "global verify default"));
     }
+    assert_clean(&a);
     a.run_line("instance verify default");
     assert_eq!(masters(), before, "{}{}", a.everything_printed(), b.everything_printed());
     for printed in [&a, &b].map(Site::everything_printed) {

@@ -6,7 +6,7 @@ use api::{Capabilities, CreateGlobal, GlobalStatus, GlobalToken, JoinGlobal};
 use base::{NodeId, ShardId, Slot, UnixMs};
 use cluster::global::model::Global;
 use cluster::global::report::Region;
-use cluster::global::{actions, orders, plan};
+use cluster::global::{actions, old_keys, orders, plan};
 use cluster::observed::Observed;
 use cluster::state::Command;
 use protocol::global::{
@@ -37,6 +37,7 @@ pub(crate) struct Cluster {
     pub(crate) stamps: Option<Stamps>,
     pub(crate) stamp_bytes: u64,
     pub(crate) lacks_log: bool,
+    pub(crate) has_keys: bool,
     pub(crate) clock_ahead_ms: u64,
     joins: usize,
 }
@@ -86,6 +87,16 @@ impl Cluster {
         }
     }
 
+    /// The number of other members that the shard waits for.
+    pub(crate) fn counted_peers(&self) -> usize {
+        self.stamps.as_ref().map_or(0, |stamps| stamps.peers.len())
+    }
+
+    pub(crate) fn master(&mut self) -> &mut api::NodeState {
+        let node = self.world.observed.nodes.get_mut(&MASTER);
+        node.and_then(|node| node.state.as_mut()).expect("the master")
+    }
+
     pub(crate) fn elect(&mut self) {
         let Observed { hosts, nodes, backups, .. } = self.world.observed.clone();
         let observed = &mut self.world.observed;
@@ -121,6 +132,7 @@ impl Cluster {
             conflicts: 0,
             set_aside: 0,
             set_aside_file: None,
+            refusal: None,
         }))
     }
 }
@@ -133,6 +145,7 @@ impl Fleet {
             stamps: None,
             stamp_bytes: 0,
             lacks_log: false,
+            has_keys: false,
             clock_ahead_ms: 0,
             joins: 0,
         };
@@ -172,9 +185,13 @@ impl Fleet {
         let cluster = &mut self.clusters[joiner];
         cluster.joins += 1;
         let World { desired, observed, .. } = &cluster.world;
-        let site = format!("site-{joiner}-{}", cluster.joins);
+        let site = format!("cluster-{joiner}.{}", cluster.joins);
         let global = actions::prepare_join((desired, observed), (&request, &token), site)?;
-        cluster.commit(actions::join(global, &request, (answer, offset_ms))?.store(None));
+        let mut global = actions::join(global, &request, (answer.clone(), offset_ms))?;
+        let former = old_keys::former_region(&global, &answer).filter(|_| cluster.has_keys);
+        old_keys::decide(desired, &mut global, request.old_keys, former)?;
+        actions::check_databases(desired, &global, &answer, request.force)?;
+        cluster.commit(global.store(None));
         Ok(())
     }
 
@@ -218,8 +235,12 @@ impl Fleet {
     /// Runs until all regions are active and agree.
     pub(crate) fn settle(&mut self) {
         let is_settled = |fleet: &Fleet| {
-            let globals: Vec<&Global> = fleet.clusters.iter().filter_map(Cluster::global).collect();
-            let is_stamped = |it: &Cluster| it.global().is_none() || it.stamps.is_some();
+            let globals = fleet.clusters.iter().filter_map(Cluster::global);
+            let globals: Vec<&Global> = globals.filter(|global| !global.is_removed()).collect();
+            let is_stamped = |it: &Cluster| {
+                it.global().is_none_or(Global::is_removed)
+                    || it.stamps.is_some() && it.counted_peers() + 1 == globals.len()
+            };
             fleet.clusters.iter().all(is_stamped)
                 && globals.iter().all(|it| {
                     it.is_active()
@@ -304,12 +325,13 @@ impl Fleet {
             self.clusters[index].lacks_log = false;
         }
         let cluster = &mut self.clusters[index];
+        let is_member = cluster.global().is_some_and(|global| global.inside().is_some());
         if let (Some(order), Some(stamps)) = (&order, &mut cluster.stamps) {
             let step = |member: &MemberId| order.node.peers.iter().find(|it| it.member == *member);
             let is_retired =
-                |member: &MemberId| step(member).is_none_or(|it| it.step == PeerStep::Retired);
+                |member: &MemberId| step(member).is_some_and(|it| it.step == PeerStep::Retired);
             for (member, (_, position)) in
-                stamps.peers.extract_if(.., |member, _| is_retired(member))
+                stamps.peers.extract_if(.., |member, _| is_retired(member)).filter(|_| is_member)
             {
                 let first = *self.retired.entry(member).or_insert(position);
                 assert_eq!(position, first, "all regions have the same writes of {member:?}");
@@ -320,8 +342,7 @@ impl Fleet {
         }
         let version = order.map_or(0, |order| order.node.version);
         let progress = cluster.progress(version);
-        let node = cluster.world.observed.nodes.get_mut(&MASTER);
-        let state = node.and_then(|node| node.state.as_mut()).expect("the master");
+        let state = cluster.master();
         (state.global, state.global_order) = (progress, Some(version));
     }
 

@@ -1,6 +1,7 @@
 //! Global instances: what the leaders of several clusters decide, with cuts between them.
 
 pub(crate) mod fleet;
+mod parting;
 
 use api::{ChangeGlobal, HealthConditions, JoinGlobal, RegionState};
 use cluster::global::roster::Step;
@@ -127,7 +128,7 @@ fn a_removal_waits_until_the_others_have_the_same_writes() {
     assert_eq!(states(&fleet.clusters[1]), "region-1 active, region-2 active");
     fleet.cuts.clear();
     fleet.settle();
-    assert!(fleet.clusters[2].global().is_none(), "it hears of its removal");
+    assert!(fleet.clusters[2].global().expect("global").is_removed(), "it hears of its removal");
 }
 
 #[test]
@@ -299,6 +300,50 @@ fn the_silence_of_another_region_counts_only_against_a_limit_of_the_lag() {
     assert!(
         fleet.clusters[0].status().channels.iter().all(|it| it.phase == ChannelPhase::Unreachable)
     );
+}
+
+#[test]
+fn health_follows_what_the_master_reports() {
+    type Trouble = fn(&mut api::NodeState);
+    let cases: [(Trouble, &str, bool); 5] = [
+        (|it| it.disk.room = protocol::message::DiskRoom::Scarce, "is full", true),
+        (|it| it.disk.refusal = Some("EIO".into()), "fails", true),
+        (
+            |it| it.global.as_mut().expect("stamps").refusal = Some("NOREPLICAS".into()),
+            "NOREPLICAS",
+            true,
+        ),
+        (|it| it.script_ms = 6000, "busy", false),
+        (|it| it.global = None, "exchanges no writes", false),
+    ];
+    for (trouble, says, serves_readers) in cases {
+        let mut fleet = Fleet::joined(2);
+        trouble(fleet.clusters[0].master());
+        fleet.call(0, 1);
+        for status in fleet.clusters.iter().map(Cluster::status) {
+            let health = |name, writable| {
+                status.health(name, HealthConditions { lag_ms_max: None, writable })
+            };
+            assert!(health("region-1", true).problems.concat().contains(says), "{status:?}");
+            let for_readers = health("region-1", false);
+            assert_eq!((for_readers.is_healthy, for_readers.is_writable), (serves_readers, false));
+            assert!(health("region-2", true).is_healthy);
+        }
+    }
+}
+
+#[test]
+fn regions_with_different_numbers_of_databases_join_only_by_force() {
+    for larger in 0..2 {
+        let mut fleet = Fleet::new(2);
+        let instance = fleet.clusters[larger].world.desired.instances.get_mut("a").expect("a");
+        instance.params.insert("databases".into(), "32".into());
+        let refusal = fleet.join(1, 0, JoinGlobal::default()).expect_err("refused");
+        assert!(refusal.message.contains("database 16 or above"), "{refusal}");
+        fleet.join(1, 0, JoinGlobal { force: true, ..JoinGlobal::default() }).expect("forced");
+        fleet.settle();
+        assert_eq!(fleet.clusters[0].status().problems, [refusal.message]);
+    }
 }
 
 #[test]

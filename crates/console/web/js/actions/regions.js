@@ -24,8 +24,9 @@ const paragraph = (text) => () => h("p", null, text);
 const follow = (title, begun) => runJob(title, begun, String);
 
 /** @param {Api.GlobalInvite} invite */
-const showToken = ({ token }) =>
+const showToken = ({ token, warnings }) =>
   openDialog("Token for another region", () => [
+    ...(warnings ?? []).map((text) => note("look", h("p", null, text))),
     note("look", h("p", null, "The token opens all shared data. Keep it like a password.")),
     h("p", null, "In the other region, open Regions of an instance and choose Join."),
     h("p", { class: "region-token" }, copyable(token, "the token")),
@@ -67,11 +68,12 @@ export const join = (instance) =>
       { name: "token", label: "Token", type: "lines", mono: true },
       REGION,
       { name: "read_only", label: "Read-only, for disaster recovery", type: "check" },
+      { name: "replace", label: "Replace the keys that this instance has", type: "check" },
       {
-        name: "replace",
-        label: "Replace the keys that this instance has",
+        name: "share",
+        label: "Share the keys of a former region, also those that were deleted since",
         type: "check",
-        when: (values) => values.read_only === true,
+        when: (values) => values.read_only !== true && values.replace !== true,
       },
       { name: "force", label: "Join although the data does not fit; keys may be evicted", type: "check" },
     ],
@@ -79,7 +81,7 @@ export const join = (instance) =>
       "Both regions go on serving. Where both have a key, the value of this instance is set aside in a file.",
     ),
     submit: "Join",
-    run: ({ token, region, read_only, replace, force }) => {
+    run: ({ token, region, read_only, replace, share, force }) => {
       const mode = { read_only: read_only === true, accept_data_loss: read_only === true && replace === true };
       return follow(
         `${instance} joins`,
@@ -88,6 +90,7 @@ export const join = (instance) =>
           instance,
           region: String(region) || null,
           force: force === true,
+          old_keys: read_only === true ? null : replace === true ? "replace" : share === true ? "share" : null,
           ...mode,
         }),
       );

@@ -63,9 +63,11 @@ function content(global) {
   const { name, instance, keys, problems } = global;
   const about = `Shared: ${keys.length > 0 ? keys.join(", ") : "all keys"}`;
   const isReadOnly = global.regions.some((region) => region.name === global.region && region.is_read_only);
+  const isRemoved = global.regions.some((region) => region.is_removed);
   const isAdministrator = mayForCluster("administrator");
   const buttons = [
-    mayLink() ? button("Add a region…", () => actions.invite(global)) : null,
+    mayLink() && isRemoved ? button("Join again…", () => actions.join(instance)) : null,
+    mayLink() && !isRemoved ? button("Add a region…", () => actions.invite(global)) : null,
     mayForCluster("operator") && seesData() ? button("Compare…", () => actions.compare(global)) : null,
     isAdministrator && isReadOnly ? button("Promote…", () => actions.promote(global)) : null,
     isAdministrator ? button("Leave…", () => actions.leave(global), { kind: "quiet" }) : null,

@@ -28,12 +28,14 @@ const SILENT_MS = 4000;
  * @param {Api.RegionStatus} region
  * @returns {[mark: string, word: string]}
  */
-export function regionState({ state, heard_ms_ago, is_clock_off, is_read_only, metrics }) {
+export function regionState({ state, heard_ms_ago, is_clock_off, is_read_only, is_removed, metrics }) {
+  if (is_removed) return ["down", "removed"];
   if (state === "shut-out") return ["down", "shut out"];
   if ((heard_ms_ago ?? SILENT_MS) >= SILENT_MS) return ["down", "silent"];
   if (is_clock_off) return ["down", "clock is off"];
   if (state === "joining") return ["busy", `joining, ${metrics.copied_percent ?? 0} %`];
   if (state === "leaving") return ["busy", "leaving"];
+  if (metrics.refusal) return ["down", "refuses writes"];
   return ["well", is_read_only ? "read-only" : "writable"];
 }
 
