@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use store::{Kind, List, Value};
-use wire::effect::{Effect, End, Expiry};
+use wire::effect::{Aspect, Effect, End, Expiry, Scope};
 use wire::listpack::{Listpack, TextBuffer};
 use wire::stream::{Node, StreamId};
 
@@ -58,58 +58,17 @@ pub enum Refusal {
 }
 
 pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
-    match *effect {
-        Effect::Delete { key }
-        | Effect::ExpireAt { key, .. }
-        | Effect::Persist { key }
-        | Effect::SetString { key, .. }
-        | Effect::Append { key, .. }
-        | Effect::SetRange { key, .. }
-        | Effect::IncrBy { key, .. }
-        | Effect::ListPush { key, .. }
-        | Effect::ListPop { key, .. }
-        | Effect::ListSet { key, .. }
-        | Effect::ListInsert { key, .. }
-        | Effect::ListTrim { key, .. }
-        | Effect::ListRemove { key, .. }
-        | Effect::HashSet { key, .. }
-        | Effect::HashDelete { key, .. }
-        | Effect::HashSetAndKeep { key, .. }
-        | Effect::HashExpire { key, .. }
-        | Effect::HashPersist { key, .. }
-        | Effect::SetAdd { key, .. }
-        | Effect::SetRemove { key, .. }
-        | Effect::ZsetAdd { key, .. }
-        | Effect::ZsetRemove { key, .. }
-        | Effect::StreamAdd { key, .. }
-        | Effect::StreamInsert { key, .. } | Effect::StreamAddNode { key, .. }
-        | Effect::StreamDelete { key, .. }
-        | Effect::StreamTrim { key, .. }
-        | Effect::StreamSetGroup { key, .. }
-        | Effect::StreamRemoveGroup { key, .. }
-        // These three are sent only if they change which entries are done for the group.
-        | Effect::StreamAck { key, .. }
-        | Effect::StreamClaim { key, .. }
-        | Effect::StreamRemoveConsumer { key, .. }
-        // This one is sent only if it creates the stream.
-        | Effect::StreamSet { key, .. } => Rule::Merged(key),
-        Effect::FlushDb | Effect::FlushAll => Rule::Flush,
-        Effect::Rename { .. } | Effect::Copy { .. } | Effect::Move { .. } => Rule::Unfolded,
-        Effect::SwapDb { .. } => Rule::Refused(Refusal::SwapDb),
-        Effect::StreamSetConsumer { .. }
-        | Effect::StreamDeliver { .. }
-        | Effect::StreamProducers { .. }
-        | Effect::FunctionLoad { .. }
-        | Effect::FunctionDelete { .. }
-        | Effect::FunctionFlush
-        | Effect::SetClock { .. }
-        | Effect::DigestBegin { .. }
-        | Effect::DigestEnd { .. }
-        | Effect::Owns { .. }
-        | Effect::Cut { .. }
-        | Effect::Transaction { .. }
-        | Effect::SetGrouping { .. }
-        | Effect::Note { .. } => Rule::Local,
+    match effect.scope() {
+        Scope::Key(_, Aspect::Usage | Aspect::Clients) | Scope::Grouping | Scope::NoKey => {
+            Rule::Local
+        }
+        Scope::Key(
+            key,
+            Aspect::Value | Aspect::AwaitedValue | Aspect::Groups | Aspect::GroupRemoval,
+        ) => Rule::Merged(key),
+        Scope::Flush { .. } => Rule::Flush,
+        Scope::Transfer { .. } => Rule::Unfolded,
+        Scope::Swap(..) => Rule::Refused(Refusal::SwapDb),
     }
 }
 

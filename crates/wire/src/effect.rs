@@ -18,7 +18,7 @@ mod tag;
 
 use base::UnixMs;
 
-pub use key::only_key;
+pub use key::{Aspect, Scope, only_key};
 pub use shift::{shifted, with_later_deadlines};
 pub use stream::{Claim, ProducersChange};
 

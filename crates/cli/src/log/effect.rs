@@ -1,7 +1,7 @@
 //! An effect in words: its name, the keys it changes, and the rest, quoted so that any bytes stay on one line.
 
 use base::UnixMs;
-use wire::effect::{Effect, End, Expiry, ProducersChange};
+use wire::effect::{Effect, End, Expiry, ProducersChange, Scope};
 
 use crate::out::utc;
 
@@ -21,13 +21,13 @@ pub(super) struct Told<'a> {
     /// None when it changes whole databases, or no key at all.
     pub(super) keys: Vec<&'a [u8]>,
     pub(super) words: Vec<Word<'a>>,
+    is_of_databases: bool,
 }
 
 impl Told<'_> {
     /// Whether it may have changed a key that is meant: one of its keys, or all of a database.
     pub(super) fn touches(&self, mut is_meant: impl FnMut(&[u8]) -> bool) -> bool {
-        let is_of_databases = matches!(self.name, "flushdb" | "flushall" | "swapdb");
-        is_of_databases || self.keys.iter().any(|key| is_meant(key))
+        self.is_of_databases || self.keys.iter().any(|key| is_meant(key))
     }
 }
 
@@ -52,88 +52,136 @@ fn list<'a, T: std::fmt::Display>(all: &[T]) -> Vec<Word<'a>> {
 }
 
 /// How an effect reads.
-#[expect(clippy::too_many_lines, reason = "one arm for each effect")]
 pub(super) fn tell<'a>(effect: &Effect<'a>) -> Told<'a> {
-    let told = |name, key: &'a [u8], words| Told { name, keys: vec![key], words };
-    let of_two =
-        |name, from: &'a [u8], to: &'a [u8], words| Told { name, keys: vec![from, to], words };
+    let ((name, words), scope) = (describe(effect), effect.scope());
+    let keys = match (effect.only_key(), scope) {
+        (None, Scope::Transfer { from, to, .. }) => vec![from, to],
+        (key, _) => Vec::from_iter(key),
+    };
+    let is_of_databases = matches!(scope, Scope::Flush { .. } | Scope::Swap(..));
+    Told { name, keys, words, is_of_databases }
+}
+
+/// The name of an effect, and the words after its keys.
+#[expect(clippy::too_many_lines, reason = "one arm for each effect")]
+fn describe<'a>(effect: &Effect<'a>) -> (&'static str, Vec<Word<'a>>) {
     match effect {
-        Effect::Delete { key } => told("delete", key, Vec::new()),
-        Effect::Rename { from, to } => of_two("rename", from, to, Vec::new()),
-        Effect::Copy { from, to_db, to } => of_two("copy", from, to, vec![named("to_db", to_db)]),
-        Effect::Move { key, to_db } => told("move", key, vec![named("to_db", to_db)]),
-        Effect::ExpireAt { key, at } => told("expire", key, vec![time("at", *at)]),
-        Effect::Persist { key } => told("persist", key, Vec::new()),
-        Effect::SetClock { key, clock } => told("clock", key, vec![plain(clock)]),
-        Effect::FlushDb
-        | Effect::FlushAll
-        | Effect::SwapDb { .. }
-        | Effect::FunctionLoad { .. }
-        | Effect::FunctionDelete { .. }
-        | Effect::FunctionFlush
-        | Effect::DigestBegin { .. }
-        | Effect::DigestEnd { .. }
-        | Effect::Owns { .. }
-        | Effect::Cut { .. }
-        | Effect::Transaction { .. }
-        | Effect::SetGrouping { .. }
-        | Effect::Note { .. } => of_node(effect),
-        Effect::SetString { key, value, expiry } => {
-            told("set", key, bytes(&[value]).into_iter().chain(kept(expiry)).collect())
+        Effect::Delete { .. } => ("delete", Vec::new()),
+        Effect::Rename { .. } => ("rename", Vec::new()),
+        Effect::Copy { to_db, .. } => ("copy", vec![named("to_db", to_db)]),
+        Effect::Move { to_db, .. } => ("move", vec![named("to_db", to_db)]),
+        Effect::ExpireAt { at, .. } => ("expire", vec![time("at", *at)]),
+        Effect::Persist { .. } => ("persist", Vec::new()),
+        Effect::SetClock { clock, .. } => ("clock", vec![plain(clock)]),
+        Effect::FlushDb => ("flushdb", Vec::new()),
+        Effect::FlushAll => ("flushall", Vec::new()),
+        Effect::SwapDb { a, b } => ("swapdb", list(&[*a, *b])),
+        Effect::FunctionLoad { name, code } => ("function-load", bytes(&[name, code])),
+        Effect::FunctionDelete { name } => ("function-delete", bytes(&[name])),
+        Effect::FunctionFlush => ("function-flush", Vec::new()),
+        Effect::DigestBegin { at, order } => {
+            ("digest-begin", vec![named("at", at), named("order", order)])
         }
-        Effect::Append { key, value } => told("append", key, bytes(&[value])),
-        Effect::SetRange { key, offset, value } => {
-            told("set-range", key, vec![named("at", offset), Word::Bytes(value)])
+        Effect::DigestEnd { at, digests } => {
+            ("digest-end", vec![named("at", at), named("bytes", digests.len())])
         }
-        Effect::IncrBy { key, delta } => told("incr", key, vec![plain(delta)]),
-        Effect::ListPush { key, end, values } => {
-            told(at(*end, "push-head", "push-tail"), key, bytes(values))
+        Effect::Owns { version, slots } => {
+            ("owns", vec![Word::Bytes(slots), named("version", version)])
         }
-        Effect::ListPop { key, end, count } => {
-            told(at(*end, "pop-head", "pop-tail"), key, vec![named("count", count)])
+        Effect::Note { bytes } => ("note", vec![plain(bytes.len())]),
+        Effect::Transaction { bytes } => ("transaction", vec![plain(bytes.len())]),
+        Effect::SetGrouping { text } => ("keep-together", vec![Word::Bytes(text)]),
+        Effect::Cut { number } => ("cut", vec![plain(number)]),
+        Effect::SetString { value, expiry, .. } => {
+            ("set", bytes(&[value]).into_iter().chain(kept(expiry)).collect())
         }
-        Effect::ListSet { key, index, value } => {
-            told("list-set", key, vec![named("index", index), Word::Bytes(value)])
+        Effect::Append { value, .. } => ("append", bytes(&[value])),
+        Effect::SetRange { offset, value, .. } => {
+            ("set-range", vec![named("at", offset), Word::Bytes(value)])
         }
-        Effect::ListInsert { key, index, value } => {
-            told("list-insert", key, vec![named("index", index), Word::Bytes(value)])
+        Effect::IncrBy { delta, .. } => ("incr", vec![plain(delta)]),
+        Effect::ListPush { end, values, .. } => (at(*end, "push-head", "push-tail"), bytes(values)),
+        Effect::ListPop { end, count, .. } => {
+            (at(*end, "pop-head", "pop-tail"), vec![named("count", count)])
         }
-        Effect::ListTrim { key, start, count } => {
-            told("list-trim", key, vec![named("start", start), named("count", count)])
+        Effect::ListSet { index, value, .. } => {
+            ("list-set", vec![named("index", index), Word::Bytes(value)])
         }
-        Effect::ListRemove { key, count, value } => {
-            told("list-remove", key, vec![named("count", count), Word::Bytes(value)])
+        Effect::ListInsert { index, value, .. } => {
+            ("list-insert", vec![named("index", index), Word::Bytes(value)])
         }
-        Effect::HashSet { key, pairs } => told("hash-set", key, bytes(pairs)),
-        Effect::HashDelete { key, fields } => told("hash-delete", key, bytes(fields)),
-        Effect::HashSetAndKeep { key, pairs } => told("hash-set-keep", key, bytes(pairs)),
-        Effect::HashExpire { key, fields } => {
+        Effect::ListTrim { start, count, .. } => {
+            ("list-trim", vec![named("start", start), named("count", count)])
+        }
+        Effect::ListRemove { count, value, .. } => {
+            ("list-remove", vec![named("count", count), Word::Bytes(value)])
+        }
+        Effect::HashSet { pairs, .. } => ("hash-set", bytes(pairs)),
+        Effect::HashDelete { fields, .. } => ("hash-delete", bytes(fields)),
+        Effect::HashSetAndKeep { pairs, .. } => ("hash-set-keep", bytes(pairs)),
+        Effect::HashExpire { fields, .. } => {
             let pairs = fields.iter().flat_map(|(at, field)| [Word::Bytes(field), time("at", *at)]);
-            told("hash-expire", key, pairs.collect())
+            ("hash-expire", pairs.collect())
         }
-        Effect::HashPersist { key, fields } => told("hash-persist", key, bytes(fields)),
-        Effect::SetAdd { key, members } => told("set-add", key, bytes(members)),
-        Effect::SetRemove { key, members } => told("set-remove", key, bytes(members)),
-        Effect::ZsetAdd { key, members } => {
+        Effect::HashPersist { fields, .. } => ("hash-persist", bytes(fields)),
+        Effect::SetAdd { members, .. } => ("set-add", bytes(members)),
+        Effect::SetRemove { members, .. } => ("set-remove", bytes(members)),
+        Effect::ZsetAdd { members, .. } => {
             let pairs =
                 members.iter().flat_map(|(score, member)| [plain(score), Word::Bytes(member)]);
-            told("zset-add", key, pairs.collect())
+            ("zset-add", pairs.collect())
         }
-        Effect::ZsetRemove { key, members } => told("zset-remove", key, bytes(members)),
-        Effect::StreamAdd { .. }
-        | Effect::StreamInsert { .. }
-        | Effect::StreamAddNode { .. }
-        | Effect::StreamDelete { .. }
-        | Effect::StreamTrim { .. }
-        | Effect::StreamSet { .. }
-        | Effect::StreamSetGroup { .. }
-        | Effect::StreamRemoveGroup { .. }
-        | Effect::StreamSetConsumer { .. }
-        | Effect::StreamRemoveConsumer { .. }
-        | Effect::StreamDeliver { .. }
-        | Effect::StreamClaim { .. }
-        | Effect::StreamProducers { .. }
-        | Effect::StreamAck { .. } => of_stream(effect),
+        Effect::ZsetRemove { members, .. } => ("zset-remove", bytes(members)),
+        Effect::StreamAdd { id, pairs, .. } => {
+            ("stream-add", std::iter::once(plain(id)).chain(bytes(pairs)).collect())
+        }
+        Effect::StreamInsert { id, pairs, .. } => {
+            ("stream-insert", std::iter::once(plain(id)).chain(bytes(pairs)).collect())
+        }
+        Effect::StreamAddNode { first, listpack, .. } => {
+            ("stream-add-node", vec![plain(first), named("bytes", listpack.len())])
+        }
+        Effect::StreamDelete { ids, .. } => ("stream-delete", list(ids)),
+        Effect::StreamTrim { count, .. } => ("stream-trim", vec![named("count", count)]),
+        Effect::StreamSet { last_id, max_deleted, entries_added, .. } => {
+            let words = [
+                named("last", last_id),
+                named("max-deleted", max_deleted),
+                named("added", entries_added),
+            ];
+            ("stream-set", words.into())
+        }
+        Effect::StreamSetGroup { group, last_id, entries_read, .. } => {
+            let mut words = vec![Word::Bytes(group), named("last", last_id)];
+            words.extend(entries_read.map(|read| named("read", read)));
+            ("stream-group", words)
+        }
+        Effect::StreamRemoveGroup { group, .. } => ("stream-remove-group", bytes(&[group])),
+        Effect::StreamSetConsumer { group, consumer, seen, active, .. } => {
+            let mut words = vec![Word::Bytes(group), Word::Bytes(consumer), time("seen", *seen)];
+            words.extend(active.map(|active| time("active", active)));
+            ("stream-consumer", words)
+        }
+        Effect::StreamRemoveConsumer { group, consumer, .. } => {
+            ("stream-remove-consumer", bytes(&[group, consumer]))
+        }
+        Effect::StreamDeliver { group, consumer, at, last_id, ids, .. } => {
+            let mut words = vec![Word::Bytes(group), Word::Bytes(consumer)];
+            words.extend([time("at", *at), named("last", last_id)]);
+            words.extend(list(ids));
+            ("stream-deliver", words)
+        }
+        Effect::StreamClaim { group, consumer, claims, .. } => {
+            let mut words = vec![Word::Bytes(group), Word::Bytes(consumer)];
+            words.extend(claims.iter().flat_map(|claim| {
+                [plain(claim.id), time("at", claim.at), named("count", claim.count)]
+            }));
+            ("stream-claim", words)
+        }
+        Effect::StreamAck { group, ids, .. } => {
+            ("stream-ack", std::iter::once(Word::Bytes(group)).chain(list(ids)).collect())
+        }
+        Effect::StreamProducers { change, .. } => ("stream-producers", of_producers(*change)),
     }
 }
 
@@ -150,94 +198,6 @@ fn at(end: End, head: &'static str, tail: &'static str) -> &'static str {
     match end {
         End::Head => head,
         End::Tail => tail,
-    }
-}
-
-/// What belongs to no key.
-fn of_node<'a>(effect: &Effect<'a>) -> Told<'a> {
-    let of_all = |name, words| Told { name, keys: Vec::new(), words };
-    match effect {
-        Effect::FlushDb => of_all("flushdb", Vec::new()),
-        Effect::FlushAll => of_all("flushall", Vec::new()),
-        Effect::SwapDb { a, b } => of_all("swapdb", list(&[*a, *b])),
-        Effect::FunctionLoad { name, code } => of_all("function-load", bytes(&[name, code])),
-        Effect::FunctionDelete { name } => of_all("function-delete", bytes(&[name])),
-        Effect::FunctionFlush => of_all("function-flush", Vec::new()),
-        Effect::DigestBegin { at, order } => {
-            of_all("digest-begin", vec![named("at", at), named("order", order)])
-        }
-        Effect::DigestEnd { at, digests } => {
-            of_all("digest-end", vec![named("at", at), named("bytes", digests.len())])
-        }
-        Effect::Owns { version, slots } => {
-            of_all("owns", vec![Word::Bytes(slots), named("version", version)])
-        }
-        Effect::Note { bytes } => of_all("note", vec![plain(bytes.len())]),
-        Effect::Transaction { bytes } => of_all("transaction", vec![plain(bytes.len())]),
-        Effect::SetGrouping { text } => of_all("keep-together", vec![Word::Bytes(text)]),
-        Effect::Cut { number } => of_all("cut", vec![plain(number)]),
-        _ => unreachable!("only effects without a key come here"),
-    }
-}
-
-fn of_stream<'a>(effect: &Effect<'a>) -> Told<'a> {
-    let told = |name, key: &'a [u8], words| Told { name, keys: vec![key], words };
-    match effect {
-        Effect::StreamAdd { key, id, pairs } => {
-            told("stream-add", key, std::iter::once(plain(id)).chain(bytes(pairs)).collect())
-        }
-        Effect::StreamInsert { key, id, pairs } => {
-            told("stream-insert", key, std::iter::once(plain(id)).chain(bytes(pairs)).collect())
-        }
-        Effect::StreamAddNode { key, first, listpack } => {
-            told("stream-add-node", key, vec![plain(first), named("bytes", listpack.len())])
-        }
-        Effect::StreamDelete { key, ids } => told("stream-delete", key, list(ids)),
-        Effect::StreamTrim { key, count } => told("stream-trim", key, vec![named("count", count)]),
-        Effect::StreamSet { key, last_id, max_deleted, entries_added } => {
-            let words = [
-                named("last", last_id),
-                named("max-deleted", max_deleted),
-                named("added", entries_added),
-            ];
-            told("stream-set", key, words.into())
-        }
-        Effect::StreamSetGroup { key, group, last_id, entries_read } => {
-            let mut words = vec![Word::Bytes(group), named("last", last_id)];
-            words.extend(entries_read.map(|read| named("read", read)));
-            told("stream-group", key, words)
-        }
-        Effect::StreamRemoveGroup { key, group } => {
-            told("stream-remove-group", key, bytes(&[group]))
-        }
-        Effect::StreamSetConsumer { key, group, consumer, seen, active } => {
-            let mut words = vec![Word::Bytes(group), Word::Bytes(consumer), time("seen", *seen)];
-            words.extend(active.map(|active| time("active", active)));
-            told("stream-consumer", key, words)
-        }
-        Effect::StreamRemoveConsumer { key, group, consumer } => {
-            told("stream-remove-consumer", key, bytes(&[group, consumer]))
-        }
-        Effect::StreamDeliver { key, group, consumer, at, last_id, ids, .. } => {
-            let mut words = vec![Word::Bytes(group), Word::Bytes(consumer)];
-            words.extend([time("at", *at), named("last", last_id)]);
-            words.extend(list(ids));
-            told("stream-deliver", key, words)
-        }
-        Effect::StreamClaim { key, group, consumer, claims } => {
-            let mut words = vec![Word::Bytes(group), Word::Bytes(consumer)];
-            words.extend(claims.iter().flat_map(|claim| {
-                [plain(claim.id), time("at", claim.at), named("count", claim.count)]
-            }));
-            told("stream-claim", key, words)
-        }
-        Effect::StreamAck { key, group, ids } => {
-            told("stream-ack", key, std::iter::once(Word::Bytes(group)).chain(list(ids)).collect())
-        }
-        Effect::StreamProducers { key, change } => {
-            told("stream-producers", key, of_producers(*change))
-        }
-        _ => unreachable!("only effects on streams come here"),
     }
 }
 
