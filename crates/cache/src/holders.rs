@@ -178,6 +178,10 @@ impl<H: Copy + Ord> Holders<H> {
         self.recalls += 1;
         // A later lease arrives after this recall, so nothing waits for that lease.
         if let Some(lease) = self.leases.get_mut(&holder) {
+            assert!(
+                lease.recall.is_none_or(|(_, until)| until <= lease.until),
+                "a recall never shortens the wait for an earlier recall"
+            );
             lease.recall = Some((self.recalls, lease.until));
         }
         self.outbox.push((holder, Notice::Recall { number: self.recalls, ticket }));
@@ -200,8 +204,18 @@ impl<H: Copy + Ord> Holders<H> {
                 all.shrink_to_fit();
                 !all.is_empty()
             });
+            debug_assert_eq!(self.registrations, self.keys.values().map(Vec::len).sum::<usize>());
+            assert_eq!(
+                self.registrations == 0,
+                self.keys.is_empty(),
+                "each registration is counted"
+            );
         }
         self.holding_since = self.hold().and(self.holding_since.or(Some(now)));
+        assert!(
+            may_grant || self.registrations == 0,
+            "only a master that may grant has registrations"
+        );
         self.is_active = !self.leases.is_empty() || !self.are_all_dropped();
         mem::take(&mut self.outbox)
     }

@@ -125,6 +125,11 @@ impl Cache {
                 }
             }
             state => {
+                assert_eq!(
+                    *state,
+                    EntryState::Registered,
+                    "a reply is fetched only after the registration"
+                );
                 *state = EntryState::Fetching;
                 Lookup::Fetch(Ticket { hash, serial: entry.serial })
             }
@@ -212,6 +217,8 @@ impl Cache {
     fn remove_where(&mut self, matches: impl Fn(&Entry) -> bool) {
         let removed = self.entries.extract_if(|_, entry| matches(entry));
         self.bytes -= removed.map(|(_, entry)| entry.bytes()).sum::<usize>();
+        assert!(self.bytes <= self.bytes_max, "the cache stays within its bound");
+        assert_eq!(self.bytes == 0, self.entries.is_empty(), "each entry is counted");
     }
 }
 

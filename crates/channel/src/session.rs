@@ -207,6 +207,10 @@ impl Session<'_> {
         match self.sent.pop_front().expect("a reply is to the first call").0 {
             Sent::Merge { shard, bytes, writes, .. } => {
                 self.bytes -= bytes;
+                assert!(
+                    self.bytes == 0 || !self.sent.is_empty(),
+                    "the window counts only calls in flight"
+                );
                 let held = |why: String| Trouble::Held(format!("{shard} there: {why}"));
                 let merged = reply.map_err(|error| error.to_string()).and_then(|reply| {
                     serde_json::from_slice::<Merged>(&reply).map_err(|error| error.to_string())
@@ -287,6 +291,7 @@ fn read(mut reader: Box<(Follower, Router)>, held: u64, bytes_max: usize) -> Ste
     let (follower, router) = &mut *reader;
     let (mut pushed, mut records) = (Ok(()), 0);
     let read = follower.read(held, &mut |record| {
+        debug_assert!(record.head.opid.get() <= held, "nothing is sent that a failover could lose");
         if pushed.is_ok() {
             pushed = router.push(record);
         }

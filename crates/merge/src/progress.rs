@@ -141,6 +141,12 @@ impl Progress {
         let applied = self.applied.max(least(|peer| peer.received, self.marked));
         let stable = self.stable.max(least(|peer| peer.applied, applied));
         let settled = self.settled.max(least(|peer| peer.stable, stable));
+        // A damaged image may bring stamps that are out of order.
+        let was_ordered = [self.settled, self.stable, self.applied].is_sorted();
+        assert!(
+            [settled, stable, applied].is_sorted() || !was_ordered,
+            "settled <= stable <= applied"
+        );
         (self.applied, self.stable, self.settled) = (applied, stable, settled);
         self.flushes.retain(|(_, stamp)| *stamp > settled);
     }

@@ -236,6 +236,11 @@ impl Table {
             budget = budget.saturating_sub(1 + visited);
             self.cursor = (id.0, id.1 + 1);
         }
+        assert_eq!(self.order.len(), self.pages.len(), "each page is in the order");
+        assert!(
+            !self.pages.is_empty() || (self.len, self.bytes) == (0, 0),
+            "an empty table counts nothing"
+        );
         self.cursor = (0, 0);
         self.pages.shrink_to(2 * self.pages.len());
         true
