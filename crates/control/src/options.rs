@@ -36,7 +36,7 @@ pub struct Options {
     /// The port of the gateway for other regions, on the IP of `listen`. It is open only while the cluster has a global
     /// instance. `None`: the default port; 0: any free port.
     pub region_port: Option<u16>,
-    /// Whether to probe processes on silent hosts to see if they still serve. Tests with made-up addresses turn this off.
+    /// Whether to probe processes on silent hosts and shared stores in the background. Tests with made-up hosts turn this off.
     pub probes: bool,
     /// `None`: the server is not a process of its own, and cannot be upgraded.
     pub programs: Option<Arc<Programs>>,

@@ -20,7 +20,7 @@ use crate::consensus::{Consensus, Identity, Members, OpenError};
 use crate::controller::Controller;
 use crate::directory::{Directory, DirectoryError};
 use crate::metrics::Metrics;
-use crate::operations::{supervisor, upgrade};
+use crate::operations::{sharing, supervisor, upgrade};
 use crate::options::{Options, StartError};
 use crate::peers::Peers;
 use crate::records::Records;
@@ -73,6 +73,9 @@ fn spawn_tasks(options: &Options, services: &Services) -> Vec<JoinHandle<()>> {
             options.seeds.clone(),
         )),
     ];
+    if options.probes {
+        tasks.push(tokio::spawn(sharing::watch(controller())));
+    }
     if let Some(programs) = &options.programs {
         tasks.push(tokio::spawn(server_programs::run(controller(), peers(), Arc::clone(programs))));
     }

@@ -64,6 +64,14 @@ pub fn find_all(observed: &Observed, instance: &Instance) -> Vec<Found> {
     }
     let mut found: Vec<Found> =
         all.into_values().filter_map(|parts| put_together(parts, instance)).collect();
+    // Each host verifies only its own parts, which a restore on another host must also find.
+    for (host, why) in observed.backups.sharing.failures(&instance.name) {
+        let affected = found.iter_mut().filter(|found| found.places.contains_key(host));
+        let checks = affected.filter_map(|found| found.backup.check.as_mut());
+        for check in checks.filter(|check| check.outcome == CheckOutcome::Verified) {
+            (check.outcome, check.why) = (CheckOutcome::Read, Some(why.to_owned()));
+        }
+    }
     found.sort_by_key(|found| std::cmp::Reverse(found.backup.at_ms));
     found
 }

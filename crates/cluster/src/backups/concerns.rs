@@ -190,7 +190,9 @@ fn warnings(observed: &Observed, instance: &Instance) -> BTreeSet<String> {
         };
         archive.warnings.iter().map(text).collect()
     };
-    observed.backups.archives(instance).flat_map(of_archive).collect()
+    let unshared = observed.backups.sharing.failures(&instance.name).into_iter();
+    let unshared = unshared.map(|(_, why)| format!("its backups may not be restorable: {why}"));
+    observed.backups.archives(instance).flat_map(of_archive).chain(unshared).collect()
 }
 
 /// The newest part of the recovery window that is missing.

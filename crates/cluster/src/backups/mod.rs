@@ -34,7 +34,10 @@ pub use last_writes::{Archiving, LastWrites};
 pub use leaving::{leaving_with, stores_on_hosts};
 pub use policy::{changed, check_store};
 pub use schedule::Schedule;
-pub use seen::{SeenBackups, has_all_until, has_op, have_workers_reported, is_list_incomplete};
+pub use seen::sharing::{Sharing, SharingTest};
+pub use seen::{
+    SeenBackups, has_all_until, has_op, have_workers_reported, is_list_incomplete, sharing_tests,
+};
 
 use crate::backups::model::BackupChange;
 use crate::observed::Observed;

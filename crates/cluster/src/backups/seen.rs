@@ -1,10 +1,13 @@
 //! What the leader remembers of archives and backups: the newest word of each host.
 
+pub(super) mod sharing;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{ArchiveState, LogNeed, TransferReport, is_shared};
 use base::{NodeId, Position, ShardId, Tick, UnixMs};
 
+use self::sharing::{Sharing, SharingTest};
 use crate::observed::Observed;
 use crate::state::{Instance, Shard, State};
 
@@ -39,6 +42,7 @@ pub struct SeenBackups {
     /// By instance: when a command last said that it waits for the archives.
     awaited: BTreeMap<String, Tick>,
     looked_at: Option<Tick>,
+    pub sharing: Sharing,
 }
 
 /// Whether stores have everything that was written to the instance until then.
@@ -74,6 +78,18 @@ pub fn have_workers_reported(desired: &State, observed: &Observed, now: Tick) ->
         is_recent && observed.hosts.contains_key(host)
             || observed.host_silent_ms(host, now) >= HOST_GONE_MS
     })
+}
+
+/// The tests of shared stores that are due. The caller passes each result to [`Sharing::note`].
+pub fn sharing_tests(desired: &State, observed: &mut Observed, now: Tick) -> Vec<SharingTest> {
+    let mut able = observed.backups.workers("", now);
+    able.retain(|host| !observed.agent_lacks(host, api::Capability::StoreChecks));
+    let users = desired.nodes.values().filter_map(|node| {
+        let instance = &desired.shards.get(&node.shard)?.instance;
+        let store = &desired.backups.get(instance)?.policy.store;
+        is_shared(store).then_some([store.as_str(), instance.as_str(), node.host.as_str()])
+    });
+    observed.backups.sharing.due(users, &able, now)
 }
 
 /// Whether this leader is so new that its list of backups may still grow.
@@ -221,8 +237,11 @@ impl SeenBackups {
             .reports
             .iter()
             .filter(|(_, (at, report))| report.error.is_none() && now.ms_since(*at) < SILENT_MS);
-        let mut able: Vec<(bool, &String)> =
-            able.map(|(host, (_, report))| (!uses(report), host)).collect();
+        let mut able: Vec<((bool, bool), &String)> = able
+            .map(|(host, (_, report))| {
+                ((self.sharing.has_failed(store, host), !uses(report)), host)
+            })
+            .collect();
         able.sort_unstable();
         able.into_iter().map(|(_, host)| host.clone()).collect()
     }

@@ -22,6 +22,7 @@ mod restore_plan;
 mod restore_room;
 pub(crate) mod runner;
 pub(crate) mod scale;
+pub(crate) mod sharing;
 pub(crate) mod stores;
 pub(crate) mod supervisor;
 pub(crate) mod undo;

@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use api::{ApiError, Backup, Capability, ErrorCode, ProbeStep, StoreName, TransferTask, is_shared};
-use cluster::backups::{self};
+use api::{ApiError, Backup, Capability, ErrorCode, StoreName, TransferTask, is_shared};
+use cluster::backups::{self, SharingTest};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::app::App;
 use super::failure::Failure;
-use crate::changes::facts::hash_seed;
-use crate::operations::workers;
+use crate::operations::{sharing, workers};
 
 /// A store that takes longer to test is slow, not broken: it is chosen, and the status tells how its archive does.
 const PROBE_WAIT: Duration = Duration::from_secs(8);
@@ -96,31 +95,17 @@ async fn prove_shared(
     app.controller.with(|_, observed, _| {
         hosts.retain(|host| !observed.agent_lacks(host, Capability::StoreChecks));
     })?;
-    let left = || deadline.saturating_duration_since(Instant::now());
-    let Some((writer, readers @ [_, ..])) = hosts.split_first().filter(|_| !left().is_zero())
-    else {
-        return Ok(());
-    };
-    let token = hash_seed();
-    let task = |step| TransferTask::ProbeShared { store: store.to_owned(), token, step };
-    let mut answers = Vec::new();
-    if let Some(Ok(true)) = ask(app, writer, task(ProbeStep::Write), left()).await {
-        let read = readers.iter().map(|host| ask::<bool>(app, host, task(ProbeStep::Read), left()));
-        answers = join_all(read).await;
-    }
-    // The answer does not wait for this: a bucket may refuse it, or be slow.
-    let (cleaner, host, remove) = (app.clone(), writer.clone(), task(ProbeStep::Remove));
-    tokio::spawn(async move { ask::<bool>(&cleaner, &host, remove, PROBE_WAIT).await });
-    let blind = readers.iter().zip(answers).filter(|(_, answer)| matches!(answer, Some(Ok(false))));
-    let blind: Vec<&str> = blind.map(|(host, _)| host.as_str()).collect();
-    if blind.is_empty() {
+    if hosts.len() < 2 || Instant::now() >= deadline {
         return Ok(());
     }
-    let text = format!(
-        "the store is not shared: a file that host {writer} wrote is missing on host {}. Check that it is mounted on each host",
-        blind.join(", ")
-    );
-    Err(ApiError::new(ErrorCode::Conflict, text).hint(FORCE_HINT))
+    let test = SharingTest { store: store.to_owned(), writer: hosts.remove(0), readers: hosts };
+    let results = sharing::run(&app.controller, &test, deadline).await;
+    let failures: Vec<String> =
+        results.into_iter().filter_map(|(_, result)| result.err()).collect();
+    if failures.is_empty() {
+        return Ok(());
+    }
+    Err(ApiError::new(ErrorCode::Conflict, failures.join("; ")).hint(FORCE_HINT))
 }
 
 /// The warning about backups that leave the cluster with a host. The host gets `wait` to list those that no archive reports any more.
