@@ -150,24 +150,70 @@ pub(crate) enum Edit<'a> {
     },
 }
 
+/// Says why a change was made. A remark never affects the merge, but the receiver may answer with a write.
+///
+/// A remark is the last edit: a deadline of a field as of [`Stamp::ZERO`], which loses in every version of Pollux.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Remark<'a> {
+    /// An expiry at this deadline, which has not waited for the regions with these numbers.
+    Unconfirmed(UnixMs, &'a [u8]),
+    /// The answer to such an expiry: old values, written again.
+    Rewrite,
+}
+
+impl Remark<'_> {
+    pub(crate) fn to_edit(self) -> Edit<'static> {
+        let (at, bytes) = match self {
+            Remark::Unconfirmed(at, regions) => (Some(at), [&[0][..], regions].concat()),
+            Remark::Rewrite => (None, vec![1]),
+        };
+        Edit::Deadline { field: Some(bytes.into()), at, as_of: Stamp::ZERO }
+    }
+}
+
 impl Change<'_> {
-    /// Whether it writes a value, and so may take more memory.
-    pub(crate) fn adds_data(&self) -> bool {
+    pub(crate) fn remark(&self) -> Option<Remark<'_>> {
+        let Edit::Deadline { field: Some(bytes), at, as_of: Stamp::ZERO } = self.edits.last()?
+        else {
+            return None;
+        };
+        match &bytes[..] {
+            [0, regions @ ..] => Some(Remark::Unconfirmed((*at)?, regions)),
+            [1] => Some(Remark::Rewrite),
+            _ => None,
+        }
+    }
+
+    /// Whether the change removes its key.
+    pub fn clears(&self) -> bool {
+        self.edits.iter().any(|edit| matches!(edit, Edit::Clear { .. }))
+    }
+
+    /// Whether the change is an expiry or an eviction.
+    pub fn is_cleanup(&self) -> bool {
         self.edits.iter().any(|edit| match edit {
-            Edit::Set { .. }
-            | Edit::Put { .. }
-            | Edit::Add { .. }
-            | Edit::Push { .. }
-            | Edit::Replace { .. }
-            | Edit::Group { .. }
-            | Edit::Raise(_) => true,
+            Edit::Clear { as_of } | Edit::Remove { as_of, .. } => *as_of < self.stamp,
+            _ => false,
+        })
+    }
+
+    /// About the memory that the change may add (bytes). Zero if the change writes no value.
+    pub(crate) fn added_bytes(&self) -> usize {
+        let of_edit = |edit: &Edit<'_>| match edit {
+            Edit::Set { value, .. } | Edit::Replace { value, .. } => Some(value.len()),
+            Edit::Put { element, value, .. } => Some(element.name.len() + value.len()),
+            Edit::Add { element, .. } | Edit::Group { element, .. } => Some(element.name.len()),
+            Edit::Push { values, .. } => Some(values.iter().map(|value| value.len() + 1).sum()),
+            Edit::Raise(ranks) => Some(ranks.len()),
             Edit::Remove { .. }
             | Edit::Clear { .. }
             | Edit::Deadline { .. }
             | Edit::Seen { .. }
             | Edit::Ack { .. }
-            | Edit::Pull(_) => false,
-        })
+            | Edit::Pull(_) => None,
+        };
+        let bytes: usize = self.edits.iter().filter_map(of_edit).map(|bytes| bytes + 1).sum();
+        if bytes == 0 { 0 } else { self.key.len() + bytes }
     }
 
     /// Whether the store can hold what this change makes. Checked for all that is decoded.

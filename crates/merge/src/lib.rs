@@ -40,6 +40,8 @@ pub use note::{ALL_SLOTS, Batch, Batcher, Flush, Mark, Membership, Note, Report,
 pub use plain::{WAITING, digest, own_stream_id, waiting};
 pub use progress::{Peer, Progress};
 pub use rules::{RESENT_BYTES_MAX, Refusal, Rule, rule};
-pub use shard::{AWAY_GRACE_MS, Counted, Hold, KeyFilter, LoadError, Mode, Receipt, Shard, Via};
+pub use shard::{
+    AWAY_GRACE_MS, Counted, Hold, KeyFilter, LoadError, Mode, Receipt, Shard, Via, Waiting,
+};
 pub use sketch::Rank;
 pub use stamp::{Member, Region, Stamp};

@@ -75,6 +75,14 @@ impl Stamp {
         let physical = now.0.min(TIME_MS_MAX) << TIME_SHIFT;
         Stamp(logical.max(physical) | u64::from(region.0))
     }
+
+    /// The lowest stamp of `region` above this stamp. The next write of this stamp's region is higher.
+    pub(crate) fn just_above(self, region: Region) -> Stamp {
+        match region > self.region() {
+            true => Stamp(self.0 + u64::from(region.0 - self.region().0)),
+            false => self.next(region, UnixMs(0)),
+        }
+    }
 }
 
 impl fmt::Debug for Stamp {

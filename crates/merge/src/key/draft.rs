@@ -7,9 +7,9 @@ use store::{Kind, Value};
 use wire::effect::End;
 use wire::stream::StreamId;
 
-use super::KeyStamps;
+use super::{Deadline, KeyStamps};
 use crate::amount::Amount;
-use crate::change::{Bytes, Edit, Element, TEXT};
+use crate::change::{Bytes, Change, Edit, Element, Remark, TEXT};
 use crate::plain;
 use crate::sketch::{self, Rank};
 use crate::stamp::{Region, Stamp};
@@ -18,8 +18,11 @@ use crate::stamp::{Region, Stamp};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
     Client,
-    /// Expiry or eviction. It loses against every write that is later than the newest write this region has.
+    /// An eviction, or the removal of a due value that a client replaces.
+    /// The removal loses against every write that is later than the newest write this region has.
     Cleanup,
+    /// As `Cleanup`, but a region that has extended the deadline in time writes the value again.
+    Expiry,
 }
 
 pub(crate) struct Draft<'k, 'a> {
@@ -49,8 +52,8 @@ impl<'k, 'a> Draft<'k, 'a> {
             matches!(edit, Edit::Put { .. } | Edit::Add { .. } | Edit::Push { .. } | Edit::Raise(_))
         };
         if self.stored.is_none() && self.edits.iter().any(creates) {
-            // A new key does not inherit the deadline of a removed key. A concurrent EXPIRE still applies.
-            let as_of = self.key.deadline.as_of.max(self.horizon);
+            // A new key does not inherit the deadline of a removed key. An EXPIRE after the removal still applies.
+            let as_of = self.key.deadline.as_of.max(self.horizon).max(self.key.cleared);
             self.seen.push(Edit::Deadline { field: None, at: None, as_of });
         }
         self.seen.append(&mut self.edits);
@@ -118,8 +121,9 @@ impl<'k, 'a> Draft<'k, 'a> {
         names.into_iter().for_each(|name| self.see_runs(&Element::new(stored.kind(), name)));
         self.pull(0..u64::MAX);
         self.edits.push(Edit::Clear { as_of: self.as_of(cause, self.key.newest) });
-        // After an expiry the deadline stays, so that a concurrent increment does not live for ever.
-        if cause == Cause::Client {
+        // A deadline stays, so that a concurrent write does not live for ever.
+        // Without a deadline, this edit keeps the stamps in their short form.
+        if cause == Cause::Client && self.key.deadline.at.is_none() {
             self.expire(None);
         }
     }
@@ -132,6 +136,92 @@ impl<'k, 'a> Draft<'k, 'a> {
     pub(crate) fn expire_field(&mut self, field: &'a [u8], at: Option<UnixMs>) {
         if plain::contains(self.stored, &Element::new(Kind::Hash, field)) {
             self.edits.push(Edit::Deadline { field: Some(field.into()), at, as_of: self.stamp });
+        }
+    }
+
+    /// Sets the deadline of the key or a field again. Every write after `removal` wins against this deadline.
+    pub(crate) fn restore_deadline(&mut self, field: Option<Vec<u8>>, at: UnixMs, removal: Stamp) {
+        let as_of = removal.just_above(self.stamp.region());
+        self.edits.push(Edit::Deadline { field: field.map(Bytes::from), at: Some(at), as_of });
+    }
+
+    /// Ends the change with a remark, unless the change is empty.
+    pub(crate) fn remark(&mut self, remark: Remark<'_>) {
+        if !self.edits.is_empty() {
+            self.edits.push(remark.to_edit());
+        }
+    }
+
+    /// Rewrites the values that `expiry` would remove although this region has extended their deadline beyond `now`.
+    pub(crate) fn outlast_expiry(&mut self, expiry: &Change<'_>, now: UnixMs) {
+        let own = self.stamp.region();
+        let is_extended = |Deadline { as_of, at }| {
+            as_of.region() == own && as_of > expiry.horizon && at.is_none_or(|at| at > now)
+        };
+        for edit in &expiry.edits {
+            match edit {
+                // After a recent removal, the expired value and the value here only share their name.
+                Edit::Clear { as_of }
+                    if is_extended(self.key.deadline) && self.key.cleared < expiry.horizon =>
+                {
+                    self.rewrite_up_to(*as_of);
+                }
+                Edit::Remove { element, as_of } if element.kind == Kind::Hash => {
+                    let cell = self.key.cells.get(&element.name);
+                    if cell.is_some_and(|it| is_extended(it.deadline) && it.written <= *as_of) {
+                        self.rewrite(Element::new(Kind::Hash, element.name.to_vec()));
+                    }
+                }
+                _ => {}
+            }
+        }
+        self.remark(Remark::Rewrite);
+    }
+
+    /// Rewrites the values that this region has written recently, and that `rewrite` would replace by old values.
+    pub(crate) fn outlast_rewrite(&mut self, rewrite: &Change<'_>) {
+        for edit in &rewrite.edits {
+            if let Edit::Put { element, value, .. } = edit
+                && element.kind != Kind::Stream
+                && let Some(cell) = self.key.cells.get(&element.name)
+                && cell.has_value
+                && cell.written.region() == self.stamp.region()
+                && cell.written > rewrite.horizon
+                && plain::get(self.stored, element).is_some_and(|own| own[..] != value[..])
+            {
+                self.rewrite(Element::new(element.kind, element.name.to_vec()));
+            }
+        }
+    }
+
+    /// Rewrites a list, or the elements that were written up to `floor`. Leaves consumer groups out.
+    fn rewrite_up_to(&mut self, floor: Stamp) {
+        let Some(stored) = self.stored else { return };
+        let mut names = plain::names(stored);
+        match stored {
+            Value::List(list) => {
+                self.pull(0..u64::MAX);
+                self.push(End::Tail, list.iter().map(|it| it.to_vec().into()).collect());
+            }
+            Value::String(_) => names.push(Vec::new()),
+            Value::Stream(_) => {
+                names.retain(|name| plain::group_of(name).is_none());
+                self.keep_stream();
+            }
+            Value::Hash(_) | Value::Set(_) | Value::Zset(_) => {}
+        }
+        names.retain(|name| self.key.cells.get(name).is_none_or(|cell| cell.written <= floor));
+        names.into_iter().for_each(|name| self.rewrite(Element::new(stored.kind(), name)));
+    }
+
+    /// Gives an element a new stamp. Its value and its deadline stay.
+    fn rewrite(&mut self, element: Element<'a>) {
+        let Some(value) = plain::get(self.stored, &element) else { return };
+        let at = plain::field_deadline(self.stored, &element.name);
+        let field = at.map(|_| element.name.clone());
+        self.put(element, value, at.is_some());
+        if at.is_some() {
+            self.edits.push(Edit::Deadline { field, at, as_of: self.stamp });
         }
     }
 
@@ -195,7 +285,7 @@ impl<'k, 'a> Draft<'k, 'a> {
             Cause::Client => self.stamp,
             // Another region may still know the stamp of what is at rest here. It is not above the horizon.
             // It may also have folded an increment that outlived a DEL into a value with the stamp of that DEL.
-            Cause::Cleanup => written.max(self.horizon).max(self.key.cleared),
+            Cause::Cleanup | Cause::Expiry => written.max(self.horizon).max(self.key.cleared),
         }
     }
 

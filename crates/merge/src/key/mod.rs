@@ -25,6 +25,7 @@ mod merging;
 mod raises;
 mod unsent;
 
+use base::UnixMs;
 use store::{Entry, Kind, Value};
 
 use crate::change::{Element, TEXT};
@@ -136,6 +137,17 @@ impl KeyStamps {
     pub(crate) fn deadline_stamp(&self, field: Option<&[u8]>) -> Stamp {
         let of_field = |field| self.cells.get(field).map_or(Stamp::ZERO, |it| it.deadline.as_of);
         field.map_or(self.deadline.as_of, of_field)
+    }
+
+    /// The deadlines of the key (`None`) and of the fields that have stamps.
+    pub(crate) fn deadlines(&self) -> Vec<(Option<Vec<u8>>, UnixMs)> {
+        let of_field =
+            |(name, cell): (&[u8], &Cell)| cell.deadline.at.map(|at| (Some(name.to_vec()), at));
+        self.cells
+            .iter()
+            .filter_map(of_field)
+            .chain(self.deadline.at.map(|at| (None, at)))
+            .collect()
     }
 
     /// The runs of increments of an element, by the stamps at which they began.

@@ -58,6 +58,8 @@ enum Write {
     Remove(Element<'static>),
     Add(Element<'static>, Amount),
     Expire(Option<Bytes<'static>>, Option<UnixMs>),
+    /// A deadline that the others had received. A key or a field that returns needs that deadline again.
+    KeepDeadline(Option<Bytes<'static>>, Option<UnixMs>),
     Push(End, Vec<Vec<u8>>),
     Raise(Vec<Rank>),
     /// A CREATE or a SETID of a consumer group, with the entries that are done and in no `Acks`.
@@ -105,6 +107,7 @@ impl Unsent {
             Write::Raise(_) => Some(&[]),
             Write::Delete
             | Write::Expire(..)
+            | Write::KeepDeadline(..)
             | Write::Push(..)
             | Write::Acks(..)
             | Write::ListEdits => None,
@@ -133,8 +136,10 @@ impl Unsent {
                     && plain::get(theirs, &TEXT).is_none_or(|text| sketch::is_sketch(&text))
             }
             // A deadline returns only with the key or the field that it belongs to.
-            Write::Expire(None, _) => theirs.is_none() && previous.is_some(),
-            Write::Expire(Some(field), _) => {
+            Write::Expire(None, _) | Write::KeepDeadline(None, _) => {
+                theirs.is_none() && previous.is_some()
+            }
+            Write::Expire(Some(field), _) | Write::KeepDeadline(Some(field), _) => {
                 !plain::contains(theirs, &Element::new(Kind::Hash, &**field))
                     && previous.and_then(Unsent::element) == Some(&**field)
             }
@@ -150,7 +155,7 @@ impl Unsent {
             Write::Put(element, own) => plain::get(value, element).as_ref() == Some(own),
             Write::Expire(None, at) => theirs.and_then(Entry::expiry) == *at,
             Write::Expire(Some(field), at) => plain::field_deadline(value, field) == *at,
-            Write::Acks(..) => true,
+            Write::Acks(..) | Write::KeepDeadline(..) => true,
             Write::Add(..)
             | Write::Group(..)
             | Write::Push(..)
@@ -194,9 +199,17 @@ impl Unsent {
                     acknowledge_again(draft, group, done);
                 }
             }
-            Write::Expire(Some(field), at) => draft.expire_field(field, *at),
-            Write::Expire(None, at) if draft.stored.is_some() => draft.expire(*at),
-            Write::Delete | Write::Remove(_) | Write::Expire(..) | Write::ListEdits => {}
+            Write::Expire(Some(field), at) | Write::KeepDeadline(Some(field), at) => {
+                draft.expire_field(field, *at)
+            }
+            Write::Expire(None, at) | Write::KeepDeadline(None, at) if draft.stored.is_some() => {
+                draft.expire(*at)
+            }
+            Write::Delete
+            | Write::Remove(_)
+            | Write::Expire(..)
+            | Write::KeepDeadline(..)
+            | Write::ListEdits => {}
             Write::Push(end, values) => draft.push(*end, values.iter().map(Bytes::from).collect()),
         }
     }
@@ -267,6 +280,8 @@ impl KeyStamps {
         }
         if is_owed(self.deadline.as_of) && stored.is_some() {
             writes.push(Write::Expire(None, self.deadline.at));
+        } else if self.deadline.at.is_some() && stored.is_some() && !writes.is_empty() {
+            writes.push(Write::KeepDeadline(None, self.deadline.at));
         }
         writes.into_iter().map(unsent).collect()
     }
@@ -306,6 +321,7 @@ impl KeyStamps {
                 .extend(others.lack(cell.deadline.as_of).then_some(Write::Remove(element)));
         }
         let is_owed = |stamp: Stamp| others.lack(stamp) && stamp > self.cleared;
+        let writes_before = writes.len();
         if is_owed(cell.written) {
             let value = match &cell.counter {
                 Some(counter) => counter.base.as_deref().map(Vec::from),
@@ -330,6 +346,8 @@ impl KeyStamps {
         writes.extend((!ranks.is_empty()).then_some(Write::Raise(ranks)));
         if element.kind == Kind::Hash && is_owed(cell.deadline.as_of) {
             writes.push(Write::Expire(Some(element.name), cell.deadline.at));
+        } else if cell.deadline.at.is_some() && writes.len() > writes_before {
+            writes.push(Write::KeepDeadline(Some(element.name), cell.deadline.at));
         }
     }
 }

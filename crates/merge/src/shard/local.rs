@@ -6,7 +6,7 @@ use wire::effect::{Effect, Expiry};
 
 use super::Shard;
 use crate::amount::Amount;
-use crate::change::{Change, Edit, Element, TEXT};
+use crate::change::{Change, Edit, Element, Remark, TEXT};
 use crate::host::Host;
 use crate::key::{Cause, Draft};
 use crate::note::{Flush, Note, Slots};
@@ -46,11 +46,20 @@ impl Shard {
     ) -> Result<(), Refusal> {
         match rule(effect) {
             Rule::Merged(key) if self.write_set(host, db, key, effect, now) => Ok(()),
-            Rule::Merged(key) => self
-                .begin(host, db, key, now, (Applier::Caller, cause), |draft| {
-                    translate(effect, cause, draft)
-                })
-                .map(drop),
+            Rule::Merged(key) => {
+                let unconfirmed = match cause {
+                    Cause::Expiry => self.unconfirmed(host.store(), db, key, effect),
+                    Cause::Client | Cause::Cleanup => None,
+                };
+                let written = self.begin(host, db, key, now, (Applier::Caller, cause), |draft| {
+                    translate(effect, cause, draft)?;
+                    if let Some((at, regions)) = &unconfirmed {
+                        draft.remark(Remark::Unconfirmed(*at, regions));
+                    }
+                    Ok(())
+                });
+                written.map(drop)
+            }
             Rule::Flush => self.flush(host, (*effect == Effect::FlushDb).then_some(db), now),
             Rule::Local => Ok(()),
             Rule::Refused(refusal) => Err(refusal),
@@ -194,6 +203,10 @@ impl Shard {
         change: Change<'_>,
         applier: Applier,
     ) {
+        debug_assert!(
+            self.progress_of(place.slot, change.key).is_some_and(|it| !it.is_fenced),
+            "only shared keys of open slots get stamps"
+        );
         let note = Note::Change(change);
         host.note(&note);
         let Note::Change(change) = &note else { unreachable!("it was made a line ago") };

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `local.rs` | the writes of this region |
 //! | `remote.rs` | batches from other regions |
+//! | `deadlines.rs` | expiry, and the writes by which a merge keeps deadlines and extended keys |
 //! | `image.rs` | checkpoints, slot moves and joins |
 //! | `rejoin.rs` | a member that was shut out |
 //!
@@ -12,6 +13,7 @@
 //!   The exception is [`Shard::collect`], which changes the result of no merge.
 //! - Everything is kept by slot. Regions need not have the same shards.
 
+mod deadlines;
 mod image;
 mod local;
 mod rejoin;
@@ -30,13 +32,11 @@ use crate::ranges::Ranges;
 use crate::rules::Refusal;
 use crate::stamp::{Member, Stamp};
 use crate::table::{Row, Table};
+pub use deadlines::{AWAY_GRACE_MS, Waiting};
 pub use image::LoadError;
 pub use local::Counted;
 pub use rejoin::Receipt;
 pub use remote::{Hold, Via};
-
-/// A region counts as away for expiry when it has sent no mark for this long (ms).
-pub const AWAY_GRACE_MS: u64 = 5 * 60_000;
 
 /// Which keys the regions share: those that match one of the patterns, or all if there is none.
 /// It is the same for all members, and does not change.
@@ -53,7 +53,7 @@ impl KeyFilter {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mode {
     Writable,
-    /// Clients do not write, but the region may evict.
+    /// Clients do not write. Other writes are possible: the repairs of a merge, and the evictions of 0.4.0.
     ReadOnly,
     /// See [`base::skew::is_clock_off`].
     ClockOff,
@@ -80,6 +80,14 @@ impl Shard {
         let (progress, table) = Default::default();
         let (mode, clock) = (Mode::Writable, Stamp::ZERO);
         Shard { member, filter, mode, is_full: false, clock, progress, table }
+    }
+
+    /// A shard without stamps in which all slots are global. A write there has the result that it has here, and leaves no trace.
+    #[must_use]
+    pub fn for_rehearsal(&self) -> Shard {
+        let mut shard = Shard::new(self.member, self.filter.clone());
+        shard.note_membership(&Membership::Found(crate::note::ALL_SLOTS));
+        shard
     }
 
     /// The global slots, with the positions of their channels.
@@ -133,26 +141,6 @@ impl Shard {
         }
     }
 
-    /// Whether no other region can still extend a deadline that has passed here: that of a key, or of one of its fields.
-    /// Until then the expiry cycle leaves the key alone.
-    ///
-    /// A region cannot extend it if the deadline has passed by its clock, too. Nor if this region has set the deadline
-    /// more than [`AWAY_GRACE_MS`] after the last mark of that region: it is away, and has not seen the write.
-    /// An older deadline waits for the region, whose clients may have extended it.
-    pub fn is_deadline_final(&self, db: u16, key: &[u8], field: Option<&[u8]>, at: UnixMs) -> bool {
-        let place = Place::of(key);
-        let Some(progress) = self.progress_of(place.slot, key) else { return true };
-        let waiting = progress.peers.iter().filter(|peer| peer.wall <= at);
-        // A member that is still joining has sent no mark, and holds `applied` back since its admission.
-        let Some(heard) = waiting.map(|peer| peer.received.max(progress.applied)).max() else {
-            return true;
-        };
-        let set = self.table.get(db, place, key).map(|row| row.deadline_stamp(field));
-        set.is_some_and(|set| {
-            set.region() == self.member.region && set.time() > heard.time().plus_ms(AWAY_GRACE_MS)
-        })
-    }
-
     /// Ends the batch of this shard's writes. Without writes the mark is a heartbeat.
     pub fn mark(&mut self, host: &mut dyn Host, now: UnixMs) {
         // A wrong time would push the clocks of all regions ahead.
@@ -203,7 +191,7 @@ impl Shard {
     fn check_writable(&self, progress: &Progress, cause: Cause) -> Result<(), Refusal> {
         match (self.mode, cause) {
             _ if progress.is_fenced => Err(Refusal::Fenced),
-            (Mode::ReadOnly, Cause::Cleanup) => Ok(()),
+            (Mode::ReadOnly, Cause::Cleanup | Cause::Expiry) => Ok(()),
             _ => self.check_mode(),
         }
     }

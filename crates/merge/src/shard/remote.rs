@@ -1,5 +1,6 @@
 //! The batches that arrive from other regions.
 
+use std::collections::BTreeSet;
 use std::hint::black_box;
 
 use base::skew::SKEW_MS_MAX;
@@ -8,7 +9,7 @@ use store::{Place, Store};
 use wire::effect::Effect;
 
 use super::Shard;
-use super::local::Applier;
+use super::deadlines::{REWRITTEN_BYTES_MAX, SIZE_SAMPLES};
 use crate::change::Change;
 use crate::host::Host;
 use crate::note::{Batch, Flush, Mark, Note, Report, Slots};
@@ -68,17 +69,17 @@ impl Shard {
         }
         let due = self.due_writes(writes, &reports, host.store().databases())?;
         // Removals and heartbeats pass, so that a full region can be emptied from another one.
-        let adds_data = |write: &Due<'_>| matches!(write, Due::Change(_, it) if it.adds_data());
-        if self.is_full && due.iter().any(adds_data) {
+        if self.is_full && takes_memory(host.store(), &due) {
             return Err(Hold::Full);
         }
         let (count, mut due) = (due.len(), due.into_iter());
+        let mut room = REWRITTEN_BYTES_MAX;
         while let Some(group) = due.as_slice().chunks(PREFETCH_WRITES).next() {
             self.prefetch(host.store(), group);
             for write in due.by_ref().take(PREFETCH_WRITES) {
                 match write {
                     Due::Change(place, change) => {
-                        self.log_and_merge(host, place, change, Applier::Merge)
+                        self.merge_change(host, place, change, now, &mut room)
                     }
                     Due::Flush(flush) => self.merge_flush(host, &flush),
                 }
@@ -86,6 +87,11 @@ impl Shard {
         }
         let mark = Mark { reports, ..mark };
         self.note_peer_mark(&mark);
+        debug_assert_eq!(
+            self.new_reports(&mark, via),
+            Ok(Vec::new()),
+            "a batch is merged only once"
+        );
         host.note(&Note::Mark(mark));
         Ok(count)
     }
@@ -171,6 +177,10 @@ impl Shard {
     }
 
     fn merge_flush(&mut self, host: &mut dyn Host, flush: &Flush) {
+        let rows = self.table.rows(&flush.slots).filter(|(_, row)| row.latest() > flush.stamp);
+        let survivors: Vec<_> = rows
+            .filter_map(|(db, row)| Some((row.long()?.deadlines(), db, row.key().to_vec())))
+            .collect();
         host.note(&Note::Flush(flush.clone()));
         let outcomes = self.note_flush(host.store(), flush);
         for db in
@@ -179,6 +189,9 @@ impl Shard {
             self.remove_unstamped(host, db, &flush.slots);
         }
         outcomes.into_iter().for_each(|(db, key, outcome)| outcome.carry_out(host, db, &key));
+        for (deadlines, db, key) in survivors {
+            self.restore_deadlines(host, db, &key, deadlines, flush.stamp);
+        }
     }
 
     /// Removes the shared keys of these slots that have no stamps.
@@ -201,6 +214,20 @@ impl Shard {
             .collect();
         keys.iter().for_each(|key| host.apply(db, &Effect::Delete { key }));
     }
+}
+
+/// Whether the writes add more than they remove. A full cache sends its evictions among its new keys.
+fn takes_memory(store: &Store, writes: &[Due<'_>]) -> bool {
+    let (mut added, mut removed) = (0, BTreeSet::new());
+    for write in writes {
+        if let Due::Change(_, change) = write {
+            added += change.added_bytes();
+            removed.extend(change.clears().then_some((change.db, change.key)));
+        }
+    }
+    let freed =
+        removed.into_iter().filter_map(|(db, key)| store.db(db).memory_usage(key, SIZE_SAMPLES));
+    added > freed.sum::<usize>()
 }
 
 /// A write that is to be merged.

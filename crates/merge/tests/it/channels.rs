@@ -4,7 +4,7 @@ use base::UnixMs;
 use base::skew::SKEW_MS_MAX;
 use merge::{
     ALL_SLOTS, AWAY_GRACE_MS, Batch, DecodeError, Hold, KeyFilter, LoadError, Membership, Mode,
-    Note, Refusal, Shard, Via,
+    Note, Refusal, Shard, Via, Waiting,
 };
 use store::{Db, Rng, Value};
 use wire::stream::StreamId;
@@ -71,7 +71,7 @@ fn a_full_region_holds_only_new_batches_that_add_data() {
 }
 
 #[test]
-fn a_read_only_region_evicts_for_all() {
+fn the_eviction_of_an_older_read_only_region_reaches_all() {
     let mut trio = trio();
     trio.run(A, "SET k v");
     trio.settle();
@@ -105,15 +105,52 @@ fn the_region_of_the_winner_reports_a_conflict() {
     assert_eq!(trio.nodes[A].data.conflicts, []);
 }
 
+fn is_final(trio: &Trio, region: usize, key: &str, at: base::UnixMs) -> bool {
+    let node = &trio.nodes[region];
+    let waiting = Waiting { now: node.now, read_only: &[], is_memory_short: false };
+    node.shard.is_deadline_final(0, key.as_bytes(), None, at, waiting)
+}
+
+#[test]
+fn an_expiry_waits_neither_for_a_read_only_region_nor_in_want_of_memory() {
+    let mut trio = trio();
+    trio.run(A, "SET k v EX 1");
+    trio.settle();
+    let members = [B, C].map(|region| trio.nodes[region].member);
+    for (ms, read_only, is_memory_short, expected) in [
+        (1_001, &members[..], false, true),
+        (60_000, &members[..1], false, false),
+        (1_001, &members[..1], true, false),
+        (3_000, &members[..1], true, true),
+    ] {
+        let waiting = Waiting { now: START.plus_ms(ms), read_only, is_memory_short };
+        let found =
+            trio.nodes[A].shard.is_deadline_final(0, b"k", None, START.plus_ms(1000), waiting);
+        assert_eq!(found, expected, "{waiting:?}");
+    }
+}
+
+#[test]
+fn a_full_region_takes_a_batch_that_evicts_as_much_as_it_adds() {
+    let mut trio = trio();
+    trio.run(A, "SET old v");
+    trio.exchange();
+    trio.nodes[B].shard.is_full = true;
+    trio.run(A, "evict old; SET new v");
+    assert_eq!(trio.send(A, B), Ok(2));
+    trio.run(A, &format!("evict new; SET large {}", "v".repeat(1000)));
+    assert_eq!(trio.send(A, B), Err(Hold::Full));
+}
+
 #[test]
 fn a_deadline_is_final_when_all_regions_were_heard_after_it() {
     let mut trio = trio();
     trio.set_time(START.plus_ms(2000));
     trio.nodes[A].mark();
     trio.send(B, A).unwrap();
-    assert!(!trio.nodes[A].shard.is_deadline_final(0, b"k", None, START.plus_ms(1000)));
+    assert!(!is_final(&trio, A, "k", START.plus_ms(1000)));
     trio.send(C, A).unwrap();
-    assert!(trio.nodes[A].shard.is_deadline_final(0, b"k", None, START.plus_ms(1000)));
+    assert!(is_final(&trio, A, "k", START.plus_ms(1000)));
 }
 
 #[test]
@@ -122,7 +159,7 @@ fn a_fast_clock_in_another_region_makes_no_deadline_final() {
     trio.nodes[C].now = START.plus_ms(60_000);
     trio.run(A, "SET lock x EX 30");
     (0..3).for_each(|_| trio.exchange());
-    assert!(!trio.nodes[C].shard.is_deadline_final(0, b"lock", None, START.plus_ms(30_000)));
+    assert!(!is_final(&trio, C, "lock", START.plus_ms(30_000)));
 }
 
 #[test]
@@ -130,8 +167,10 @@ fn while_a_region_is_away_the_deadlines_that_it_cannot_know_are_final() {
     let mut trio = trio();
     trio.run(A, "SET known v EX 1000; HSET h known v; HEXPIRE h 1000 FIELDS 1 known");
     trio.settle();
+    trio.set_time(START.plus_ms(1));
+    trio.run(A, "SET early v EX 1");
     trio.set_time(START.plus_ms(AWAY_GRACE_MS));
-    trio.run(A, "SET early v EX 10");
+    assert!(!is_final(&trio, A, "early", START.plus_ms(1001)), "no region is away yet");
     trio.set_time(START.plus_ms(AWAY_GRACE_MS + 1));
     trio.run(
         A,
@@ -144,19 +183,26 @@ fn while_a_region_is_away_the_deadlines_that_it_cannot_know_are_final() {
     let finals = |trio: &Trio| {
         let keys = ["known", "early", "late", "n", "other"].map(|key| (key, None));
         let all = keys.into_iter().chain([("h", Some("known")), ("h", Some("late"))]);
+        let waiting = Waiting { now: trio.nodes[A].now, read_only: &[], is_memory_short: false };
         let finals = all.filter(|(key, field)| {
-            trio.nodes[A].shard.is_deadline_final(0, key.as_bytes(), field.map(str::as_bytes), due)
+            trio.nodes[A].shard.is_deadline_final(
+                0,
+                key.as_bytes(),
+                field.map(str::as_bytes),
+                due,
+                waiting,
+            )
         });
         Vec::from_iter(finals.map(|(key, field)| format!("expire {key} {}", field.unwrap_or(""))))
     };
     assert!(finals(&trio).is_empty(), "B is not away, and has not reached the deadlines");
     trio.set_time(due.plus_ms(1));
     trio.send(B, A).unwrap();
-    assert_eq!(finals(&trio), ["expire late ", "expire n ", "expire h late"]);
+    assert_eq!(finals(&trio), ["expire early ", "expire late ", "expire n ", "expire h late"]);
     finals(&trio).iter().for_each(|command| trio.run(A, command.trim_end()));
     trio.settle();
     for region in [A, B, C] {
-        let expected = "early = v (TTL 310); h = {known: v}; known = v; other = v (TTL 310)";
+        let expected = "h = {known: v}; known = v; other = v (TTL 20)";
         assert_eq!(trio.show(region), expected);
     }
 }
@@ -227,7 +273,7 @@ fn a_member_that_was_shut_out_brings_no_expired_key_back() {
     let receipt = trio.nodes[A].shard.receipt(member(C, 1));
     let Node { shard, data, .. } = &trio.nodes[C];
     let count_at = |ms| shard.unsent(&data.store, &receipt, START.plus_ms(ms)).0.len();
-    assert_eq!([9_999, 10_000].map(count_at), [3, 1]);
+    assert_eq!([9_999, 10_000].map(count_at), [5, 1]);
 }
 
 #[test]

@@ -49,13 +49,16 @@ impl Node {
             return Ok(());
         }
         match words[..] {
-            ["expire" | "evict", key] => {
+            ["expire", key] => {
+                self.write(db, &Effect::Delete { key: key.as_bytes() }, Cause::Expiry)
+            }
+            ["evict", key] => {
                 self.write(db, &Effect::Delete { key: key.as_bytes() }, Cause::Cleanup)
             }
             ["expire", key, field] if found == Some(Kind::Hash) => self.write(
                 db,
                 &Effect::HashDelete { key: key.as_bytes(), fields: bytes(&[field]) },
-                Cause::Cleanup,
+                Cause::Expiry,
             ),
             ["PFADD", key, ref elements @ ..] => self.raise(db, key, elements),
             ["INCRBYFLOAT", key, amount] => self.add(db, key, "", Counted::String, amount),

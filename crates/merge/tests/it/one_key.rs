@@ -10,15 +10,20 @@ use crate::simulation::setting;
 use crate::trio::{A, B, C, Trio};
 
 /// Seeds of every run of the tests. `SEEDS=n` runs more.
-const SEEDS: u64 = 900;
+const SEEDS: u64 = 1200;
 const STEPS: usize = 60;
 
 /// Each seed uses one row.
-const COMMANDS: [&[&str]; 14] = [
+const COMMANDS: [&[&str]; 19] = [
     &["INCRBY k 1", "INCRBY k 10", "DEL k", "evict k"],
     &["INCRBY k 1", "SET k 100", "EXPIRE k 5", "PERSIST k", "expire k", "DEL k"],
     &["HINCRBY k f 1", "HINCRBY k f 10", "DEL k", "HDEL k f", "evict k"],
     &["HINCRBY k f 1", "HSET k f 100", "HEXPIRE k 5 FIELDS 1 f", "expire k f", "DEL k"],
+    &["HINCRBY k f 1", "HSET k g 1", "HEXPIRE k 5 FIELDS 1 f", "EXPIRE k 5", "expire k", "DEL k"],
+    &["HINCRBY k f 1", "INCRBY k 1", "HEXPIRE k 5 FIELDS 1 f", "EXPIRE k 5", "FLUSHDB", "DEL k"],
+    &["RPUSH k a b", "LPOP k", "EXPIRE k 5", "EXPIRE k 9", "expire k", "DEL k"],
+    &["PFADD k 1:1", "PFADD k 2:1", "ZINCRBY k 0.1 m", "EXPIRE k 5", "EXPIRE k 9", "expire k"],
+    &[CREATE, "XADD k * f v", TAKE, "EXPIRE k 5", "EXPIRE k 9", "expire k"],
     &["ZINCRBY k 0.1 m", "ZADD k 100 m", "ZREM k m", "DEL k", "evict k"],
     &["RPUSH k a b", "LPUSH k c", "LPOP k", "LSET k 0 d", "DEL k", "evict k"],
     &["INCRBY k 1", "SADD k m", "HINCRBY k f 1", "DEL k", "evict k"],

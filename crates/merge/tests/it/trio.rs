@@ -61,7 +61,8 @@ impl Trio {
 
     /// Exchanges until all data is at rest.
     pub(crate) fn settle(&mut self) {
-        (0..3).for_each(|_| self.exchange());
+        // Three rounds settle a write, and its merge may cause two repairs in turn.
+        (0..5).for_each(|_| self.exchange());
         for node in &mut self.nodes {
             node.shard.collect(usize::MAX);
             assert_eq!((node.shard.stamped_keys(), node.shard.stamp_bytes()), (0, 0));

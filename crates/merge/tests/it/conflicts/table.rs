@@ -192,16 +192,16 @@ A series of increments by one region counts as one write, at the time of its fir
         "Expiry and eviction",
         "\
 Of two deadlines for a key or a field, that of the later command wins, even if it is the shorter one.
-SET, HSET, DEL and PERSIST count as such commands.
+SET, HSET and PERSIST count as such commands.
+A removal does not: a counter or an element that outlasts a DEL, a flush, an expiry or an eviction keeps its deadline.
 A deadline is an absolute time, which each region reads by its own clock.
 
 A key that expires or is evicted in one region is removed in all.
 That removal loses against every write that is later than what the region had.
-It leaves the deadline in place, so a counter that outlasts it expires, too.
-A due key is hidden at once, but stays in memory until every region has confirmed that its deadline has passed.
-So EXPIRE in time saves a key, unless a client has written to it or memory was short meanwhile.
-A region that has been silent for 5 minutes is not waited for, but only for deadlines that are set after that time.
-If both sides of a long cut set a deadline for one key, the key is therefore lost when the earlier deadline passes.
+A due key is hidden at once, and [freed](regions.md#when-a-region-is-away) when the other regions have confirmed its deadline.
+If a region was not waited for and had extended the deadline, that region writes the key again.
+So EXPIRE in time saves a key, unless the key was evicted, or a client has written to the key where it was due.
+A command that finds the key due and writes nothing, such as EXPIRE or DEL, sends nothing.
 ",
         &[
             ["SET k v", "EXPIRE k 100", "EXPIRE k 10", "k = v (TTL 10)"],
@@ -212,9 +212,22 @@ If both sides of a long cut set a deadline for one key, the key is therefore los
             ["SET k v", "SET k a", "EXPIRE k 10", "k = a (TTL 10)"],
             ["", "INCRBY k 1; EXPIRE k 60", "INCRBY k 1", "k = 2 (TTL 60)"],
             ["SET k v EX 10", "SET k a", "expire k", "k = a"],
-            ["SET k v EX 10", "PERSIST k", "expire k", "no key"],
+            ["SET k v EX 10", "PERSIST k", "expire k", "k = v"],
+            ["SET k v EX 10", "PERSIST k", "evict k", "no key"],
+            ["SET k v EX 10", "EXPIRE k 100", "expire k; SET k b", "k = b"],
+            ["RPUSH k x y; EXPIRE k 10", "EXPIRE k 100", "expire k", "k = [x, y] (TTL 100)"],
+            ["HSET k f v; EXPIRE k 10", "HSET k g a; PERSIST k", "expire k", "k = {f: v, g: a}"],
+            ["XADD k 1-0 f x; XGROUP CREATE k g $; XADD k 2-0 f y; EXPIRE k 10", "PERSIST k", "expire k", "k = {1-0: x, 2-0: y} (g: 2-0)"],
+            ["HSET k f v; HEXPIRE k 10 FIELDS 1 f", "HEXPIRE k 100 FIELDS 1 f", "expire k f", "k = {f: v (TTL 100)}"],
             ["SET k 5 EX 10", "INCRBY k 1", "expire k", "k = 1 (TTL 10)"],
-            ["SET k 5 EX 10", "INCRBY k 1", "DEL k", "k = 1"],
+            ["SET k 5 EX 10", "INCRBY k 1", "DEL k", "k = 1 (TTL 10)"],
+            ["SET k 5", "EXPIRE k 10; INCRBY k 1", "DEL k", "k = 1 (TTL 10)"],
+            ["SET k 5", "EXPIRE k 10; INCRBY k 1", "DEL k; SET k 7", "k = 8"],
+            ["RPUSH k x; EXPIRE k 10", "RPUSH k a", "DEL k", "k = [a] (TTL 10)"],
+            ["SADD k m; EXPIRE k 10", "DEL k", "SADD k b", "k = {b} (TTL 10)"],
+            ["SADD k m; EXPIRE k 10", "FLUSHDB", "SADD k b", "k = {b} (TTL 10)"],
+            ["SADD k m; EXPIRE k 10", "EXPIRE k 100", "DEL k; SADD k b", "k = {b}"],
+            ["HSET k f 5; HEXPIRE k 10 FIELDS 1 f", "HINCRBY k f 1", "DEL k", "k = {f: 1 (TTL 10)}"],
             ["SADD k m; EXPIRE k 10", "expire k; SADD k a", "", "k = {a}"],
             ["HSET k f old", "HSET k g a", "evict k", "k = {g: a}"],
             ["HSET k f v", "HEXPIRE k 10 FIELDS 1 f", "HSET k f b", "k = {f: b}"],
@@ -282,6 +295,11 @@ pub(super) const RETURNS: &[(Example, bool)] = &[
     (["SET k old", "SET k away", "DEL k", "k = away"], false),
     (["SET k 10", "INCRBY k 1", "INCRBY k 2", "k = 13"], false),
     (["SET k 10", "INCRBY k 1", "SET k text", "k = text"], true),
+    (["SET k 10 EX 100", "INCRBY k 1", "DEL k", "k = 1 (TTL 100)"], false),
+    (
+        ["HSET k f 5; HEXPIRE k 100 FIELDS 1 f", "HINCRBY k f 1", "DEL k", "k = {f: 1 (TTL 100)}"],
+        false,
+    ),
     (["", "INCRBY k 1; EXPIRE k 10", "INCRBY k 2", "k = 2"], true),
     (["PFADD k x", "PFADD k a", "PFADD k b", "k = PFCOUNT 3"], false),
     (["PFADD k x", "PFADD k a", "SET k text", "k = text"], true),
