@@ -194,7 +194,11 @@ pub(crate) fn lacks(routes: &Routes, shown: u64, said: Option<&Routes>) -> bool 
 /// A node that never had a part in a global instance is told nothing: it may be of an older version.
 fn lacks_global(order: &NodeOrder, state: &NodeState) -> bool {
     match (&order.global, state.global_order) {
-        (Some(global), told) => told != Some(global.node.version),
+        (Some(global), told) => {
+            let read_only = state.global.as_ref().and_then(|it| it.read_only.as_ref());
+            told != Some(global.node.version)
+                || read_only.is_some_and(|it| *it != global.node.read_only)
+        }
         (None, Some(told)) => told != 0,
         (None, None) => state.global.is_some(),
     }

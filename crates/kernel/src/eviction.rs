@@ -15,6 +15,7 @@
 //!   before it can have left: with long keys each would make the next one necessary. As long as keys are evicted, clients
 //!   keep no empty buffers for the same reason, and the buffers of I/O threads never count.
 //! - Like expiry, only on a master whose writes are not held.
+//! - Due values that wait for another region go before any living key. A read-only region evicts no shared key.
 
 mod room;
 

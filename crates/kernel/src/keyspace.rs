@@ -15,10 +15,11 @@
 //!   stays (call `settle(key)` first to have it removed).
 //!
 //! Invariants
-//! - `apply` is the only way to change data, and every change is in the log.
+//! - Commands change data only by the calls of `write.rs`, and every change is in the log.
 //! - A due key is never visible. A master deletes the due keys that it meets; a replica, and a
 //!   master whose writes are held, leave them alone.
 
+mod apart;
 mod cleanup;
 mod global;
 mod interest;
@@ -33,6 +34,7 @@ mod replay;
 mod reserved;
 mod slots;
 mod tentative;
+mod write;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -43,7 +45,7 @@ use protocol::message::Reservation;
 use store::evict::Evictor;
 use store::expire::{Expirer, FieldExpirer};
 use store::{Access, Outcome, Place, Rng, Store, StringRef, Temporary};
-use wire::effect::Effect;
+use wire::effect::{Aspect, Effect, Scope};
 use wire::record::Flags;
 use wire::stream::Window;
 
@@ -57,8 +59,8 @@ pub(crate) use interest::{Change, Interest};
 pub(crate) use notify::{Class, Stored};
 pub(crate) use parts::TOO_LARGE;
 pub(crate) use slots::WholeChange;
-pub(crate) use store::in_parts;
 pub(crate) use tentative::{Deferred, add_locks};
+pub(crate) use write::{Applied, try_in_parts};
 
 /// Buckets moved per step in each table of one group of slots that is being resized.
 const RESIZE_BUCKETS: u32 = 8;
@@ -411,13 +413,7 @@ impl Keyspace {
 
     // --- changing
 
-    /// Changes the selected database, writes the effect down, and wakes who is interested. The
-    /// command has looked before, so the effect fits the data.
-    #[expect(clippy::needless_pass_by_value, reason = "commands build an effect to apply it")]
-    pub fn apply(&mut self, effect: Effect<'_>) -> Outcome {
-        self.apply_in(self.db, &effect, Flags::NONE)
-    }
-
+    /// Applies and logs an effect, and wakes the clients that wait for its keys. Other regions get nothing.
     pub(crate) fn apply_in(&mut self, db: u16, effect: &Effect<'_>, flags: Flags) -> Outcome {
         if self.interest.has_watched() {
             self.note_before(db, effect);
@@ -435,11 +431,6 @@ impl Keyspace {
         outcome
     }
 
-    /// Changes the form in which a value is kept, and not the value: written down, but nobody is told.
-    pub(crate) fn apply_unheard(&mut self, effect: &Effect<'_>) {
-        self.put_down(self.db, effect, Flags::NONE);
-    }
-
     /// Changes the data, and writes the effect down for the log and for replicas of Redis.
     #[inline]
     fn put_down(&mut self, db: u16, effect: &Effect<'_>, flags: Flags) -> Outcome {
@@ -449,9 +440,6 @@ impl Keyspace {
             if !self.record_undo(db, effect) {
                 return Outcome(0);
             }
-        }
-        if self.global.is_some() {
-            return self.put_down_stamped(db, effect, flags);
         }
         let outcome = self
             .store
@@ -526,90 +514,36 @@ impl Keyspace {
 
     /// Tells who watches or waits for the keys of an effect.
     #[inline]
-    #[expect(clippy::too_many_lines, reason = "one arm for each effect")]
     fn note_after(&mut self, db: u16, effect: &Effect<'_>) {
         if self.interest.is_empty() {
             return;
         }
         let interest = &mut self.interest;
-        match effect {
-            Effect::Rename { from, to } => {
-                interest.changed(db, from);
-                interest.arrived(db, from);
-                interest.changed(db, to);
-                interest.arrived(db, to);
-            }
-            Effect::Copy { to_db, to, .. } => {
-                interest.changed(*to_db, to);
-                interest.arrived(*to_db, to);
-            }
-            Effect::Move { key, to_db } => {
-                interest.changed(db, key);
-                interest.arrived(db, key);
-                interest.changed(*to_db, key);
-                interest.arrived(*to_db, key);
-            }
-            Effect::FlushDb => {
-                interest.flushed();
-                interest.arrived_all(db);
-            }
-            Effect::FlushAll => {
-                interest.flushed();
-                (0..self.store.databases()).for_each(|db| interest.arrived_all(db));
-            }
-            Effect::FunctionLoad { .. }
-            | Effect::FunctionDelete { .. }
-            | Effect::FunctionFlush
-            | Effect::DigestBegin { .. }
-            | Effect::DigestEnd { .. }
-            | Effect::Owns { .. }
-            | Effect::Cut { .. }
-            | Effect::Transaction { .. }
-            | Effect::Note { .. } => {}
-            // Clients and proxies may have cached the absence of a key that is now in another shard.
-            Effect::SetGrouping { .. } => interest.flushed(),
-            Effect::SwapDb { a, b } => interest.swapped(*a, *b),
-            Effect::ListPush { key, .. }
-            | Effect::ZsetAdd { key, .. }
-            | Effect::StreamAdd { key, .. }
-            | Effect::StreamInsert { key, .. }
-            | Effect::StreamAddNode { key, .. }
-            | Effect::Delete { key }
-            | Effect::SetString { key, .. } => {
+        match effect.scope() {
+            Scope::Key(key, Aspect::AwaitedValue) => {
                 interest.changed(db, key);
                 interest.arrived(db, key);
             }
-            Effect::ExpireAt { key, .. }
-            | Effect::Persist { key }
-            | Effect::SetClock { key, .. }
-            | Effect::Append { key, .. }
-            | Effect::SetRange { key, .. }
-            | Effect::IncrBy { key, .. }
-            | Effect::ListPop { key, .. }
-            | Effect::ListSet { key, .. }
-            | Effect::ListInsert { key, .. }
-            | Effect::ListTrim { key, .. }
-            | Effect::ListRemove { key, .. }
-            | Effect::HashSet { key, .. }
-            | Effect::HashSetAndKeep { key, .. }
-            | Effect::HashDelete { key, .. }
-            | Effect::HashExpire { key, .. }
-            | Effect::HashPersist { key, .. }
-            | Effect::SetAdd { key, .. }
-            | Effect::SetRemove { key, .. }
-            | Effect::ZsetRemove { key, .. }
-            | Effect::StreamDelete { key, .. }
-            | Effect::StreamTrim { key, .. } => interest.changed(db, key),
+            Scope::Key(key, Aspect::Value | Aspect::Usage) => interest.changed(db, key),
             // To WATCH and to caches a stream is its entries, as in Redis: groups may read on.
-            Effect::StreamRemoveGroup { key, .. } => interest.arrived(db, key),
-            Effect::StreamSet { .. }
-            | Effect::StreamSetGroup { .. }
-            | Effect::StreamSetConsumer { .. }
-            | Effect::StreamRemoveConsumer { .. }
-            | Effect::StreamDeliver { .. }
-            | Effect::StreamClaim { .. }
-            | Effect::StreamProducers { .. }
-            | Effect::StreamAck { .. } => {}
+            Scope::Key(key, Aspect::GroupRemoval) => interest.arrived(db, key),
+            Scope::Key(_, Aspect::Groups | Aspect::Clients) | Scope::NoKey => {}
+            Scope::Transfer { from, to, to_db, keeps_source } => {
+                if !keeps_source {
+                    interest.changed(db, from);
+                    interest.arrived(db, from);
+                }
+                interest.changed(to_db.unwrap_or(db), to);
+                interest.arrived(to_db.unwrap_or(db), to);
+            }
+            Scope::Flush { is_all } => {
+                interest.flushed();
+                let dbs = if is_all { 0..self.store.databases() } else { db..db + 1 };
+                dbs.for_each(|db| interest.arrived_all(db));
+            }
+            Scope::Swap(a, b) => interest.swapped(a, b),
+            // Clients and proxies may have cached the absence of a key that is now in another shard.
+            Scope::Grouping => interest.flushed(),
         }
     }
 

@@ -45,10 +45,8 @@ impl Outcome {
     }
 
     /// Deletes what has arrived, in the database that is selected.
-    pub(crate) fn apply(&self, keys: &mut Keyspace) {
-        for key in &self.moved {
-            keys.apply(Effect::Delete { key });
-        }
+    pub(crate) fn apply(&self, keys: &mut Keyspace) -> crate::keyspace::Applied<()> {
+        self.moved.iter().try_for_each(|key| keys.apply(Effect::Delete { key }).map(drop))
     }
 }
 

@@ -88,8 +88,8 @@ fn withdrawn_requests_are_left_out() {
 fn elements_are_fetched_where_collections_are_large() {
     let mut keys = keyspace();
     let value = [b'v'; 100];
-    keys.apply(Effect::HashSet { key: b"small", pairs: vec![b"f", b"v"] });
-    keys.apply(Effect::HashSet { key: b"large", pairs: vec![b"f", &value] });
+    keys.apply(Effect::HashSet { key: b"small", pairs: vec![b"f", b"v"] }).unwrap();
+    keys.apply(Effect::HashSet { key: b"large", pairs: vec![b"f", &value] }).unwrap();
     let check = |requests: &str, expect: bool| {
         let mut batch = batch(&[requests]);
         batch.prefetch(0, &keys);

@@ -86,7 +86,7 @@ fn setbit(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if old.is_none() || was_on != is_on {
         let old = old.unwrap_or(0);
         let new = if is_on { old | mask } else { old & !mask };
-        keys.try_apply(Effect::SetRange { key, offset: at as u64, value: &[new] })?;
+        keys.apply(Effect::SetRange { key, offset: at as u64, value: &[new] })?;
         keys.notify(Class::String, "setbit", key);
     } else {
         keys.make_editable(key);

@@ -282,7 +282,7 @@ fn populate(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
             }
             cx.command.keys.check_room([key.len(), value.len(), RECORD_BYTES].into_iter())?;
             let effect = Effect::SetString { key: &key, value: &value, expiry: Expiry::Clear };
-            cx.command.keys.apply(effect);
+            cx.command.keys.apply(effect)?;
         }
     }
     cx.command.reply.ok();

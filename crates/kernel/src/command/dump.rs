@@ -12,7 +12,7 @@ use wire::resp::reply::ErrorReply;
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::interop::stream::Phrase;
-use crate::keyspace::{Class, Keyspace};
+use crate::keyspace::{Applied, Class, Keyspace};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("dump", Handler::Data(dump_command)),
@@ -172,12 +172,12 @@ fn restore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let old = cx.keys.kind_for_events(cx.keys.db(), key);
     let phrase = cx.keys.stream().phrase();
     if is_there {
-        cx.keys.apply(Effect::Delete { key });
+        cx.keys.apply(Effect::Delete { key })?;
     }
     if !expiry.is_some_and(|at| cx.keys.is_past(at)) {
-        value.put(cx.keys, key, expiry);
+        value.put(cx.keys, key, expiry)?;
         if let Some(clock) = options.clock(cx.keys.store().access()) {
-            cx.keys.apply(Effect::SetClock { key, clock });
+            cx.keys.apply(Effect::SetClock { key, clock })?;
         }
         tell(cx.keys, phrase, args, &options, expiry);
         cx.keys.notify(Class::Generic, "restore", key);
@@ -274,17 +274,20 @@ impl Restored {
     }
 
     /// Stores the value under a key that is not there. Its effects are one atomic group, as they belong to one command.
-    fn put(&self, keys: &mut Keyspace, key: &[u8], expiry: Option<UnixMs>) {
+    fn put(&self, keys: &mut Keyspace, key: &[u8], expiry: Option<UnixMs>) -> Applied<()> {
+        let mut applied = Ok(());
         unfold(key, self.0.value(), expiry, |effect| {
-            if keys.admits(&effect) {
-                keys.apply(effect);
+            if applied.is_ok() && keys.admits(&effect) {
+                applied = keys.apply_part(&effect).map(drop);
             }
         });
+        applied?;
         if let Body::Stream(_) = self.0 {
             // An empty stream has no entries by which those who watch the key would know it.
             let db = keys.db();
             keys.interest.changed(db, key);
         }
+        Ok(())
     }
 
     /// Lets go of the value: the keyspace has its own.

@@ -10,7 +10,7 @@ use wire::resp::reply::ErrorReply;
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::clock::Times;
-use crate::keyspace::{Class, Keyspace};
+use crate::keyspace::{Applied, Class, Keyspace};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("expire", Handler::Data(expire)),
@@ -80,25 +80,25 @@ pub(super) fn invalid_time(command: &str) -> Stop {
 }
 
 /// Lets a key that is there expire at `at`; deletes it when that has passed.
-pub(super) fn expire_at(keys: &mut Keyspace, key: &[u8], at: UnixMs) -> bool {
+pub(super) fn expire_at(keys: &mut Keyspace, key: &[u8], at: UnixMs) -> Applied<bool> {
     let (effect, event) = if keys.is_past(at) {
         (Effect::Delete { key }, "del")
     } else {
         (Effect::ExpireAt { key, at }, "expire")
     };
-    let is_done = keys.apply(effect).0 == 1;
+    let is_done = keys.apply(effect)?.0 == 1;
     keys.notify(Class::Generic, event, key);
-    is_done
+    Ok(is_done)
 }
 
 /// Takes the expiry off a key; `false` when there is nothing to take off.
-pub(super) fn persist(keys: &mut Keyspace, key: &[u8]) -> bool {
+pub(super) fn persist(keys: &mut Keyspace, key: &[u8]) -> Applied<bool> {
     let is_volatile = keys.peek_expiry(key).flatten().is_some();
     if is_volatile {
-        keys.apply(Effect::Persist { key });
+        keys.apply(Effect::Persist { key })?;
         keys.notify(Class::Generic, "persist", key);
     }
-    is_volatile
+    Ok(is_volatile)
 }
 
 // --- EXPIRE
@@ -177,14 +177,14 @@ fn set_expiry(
     let is_set = cx.keys.peek_expiry(key).is_some_and(|old| conditions.hold(new, old));
     if is_set {
         // Before 1970 is as past as anything.
-        expire_at(cx.keys, key, UnixMs(u64::try_from(new).unwrap_or(0)));
+        expire_at(cx.keys, key, UnixMs(u64::try_from(new).unwrap_or(0)))?;
     }
     cx.reply.integer(i64::from(is_set));
     Ok(())
 }
 
 fn persist_command(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    let is_changed = persist(cx.keys, args.key(1));
+    let is_changed = persist(cx.keys, args.key(1))?;
     cx.reply.integer(i64::from(is_changed));
     Ok(())
 }

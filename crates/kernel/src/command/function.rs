@@ -73,7 +73,7 @@ fn load(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let library = functions.prepare(code, replaced, CLIENT_TIME).map_err(error)?;
     let name = library.name.clone();
     functions.link(library);
-    cx.command.keys.apply(Effect::FunctionLoad { name: &name, code });
+    cx.command.keys.apply(Effect::FunctionLoad { name: &name, code })?;
     cx.node.scripts.functions.follows(cx.command.keys.store().libraries());
     cx.command.reply.bulk(&name);
     Ok(())
@@ -86,7 +86,7 @@ fn delete(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         return Err(error("Library not found"));
     }
     functions.unlink(name);
-    cx.command.keys.apply(Effect::FunctionDelete { name });
+    cx.command.keys.apply(Effect::FunctionDelete { name })?;
     cx.node.scripts.functions.follows(cx.command.keys.store().libraries());
     cx.command.reply.ok();
     Ok(())
@@ -100,7 +100,7 @@ fn flush(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() == 3 && !args.is(2, "ASYNC") && !args.is(2, "SYNC") {
         return Err(error("FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
-    cx.command.keys.apply(Effect::FunctionFlush);
+    cx.command.keys.apply(Effect::FunctionFlush)?;
     functions(cx);
     cx.command.reply.ok();
     Ok(())
@@ -159,11 +159,11 @@ fn restore(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     }
     // From here on nothing fails; what is compiled is made anew from the data.
     if policy == Policy::Flush {
-        cx.command.keys.apply(Effect::FunctionFlush);
+        cx.command.keys.apply(Effect::FunctionFlush)?;
     }
     for code in &codes {
         let header = LibraryHeader::parse(code).expect("it was prepared above");
-        cx.command.keys.apply(Effect::FunctionLoad { name: &header.name, code });
+        cx.command.keys.apply(Effect::FunctionLoad { name: &header.name, code })?;
     }
     functions(cx);
     cx.command.reply.ok();

@@ -6,7 +6,6 @@ mod options;
 
 use base::extended::Extended;
 use base::number::parse_i64;
-use store::Value;
 use store::hash::Visible;
 use wire::effect::Effect;
 use wire::listpack::{Element, TextBuffer};
@@ -55,7 +54,7 @@ fn set_pairs(cx: &mut CommandContext<'_>, args: &Args<'_>, name: &str) -> Result
     }
     let key = args.key(1);
     cx.keys.peek_hash(key)?;
-    Ok(cx.keys.apply_to_hash("hset", key, &Effect::HashSet { key, pairs: args.from(2) }).0)
+    Ok(cx.keys.apply_to_hash("hset", key, &Effect::HashSet { key, pairs: args.from(2) })?.0)
 }
 
 fn hset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
@@ -75,7 +74,7 @@ fn hsetnx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.keys.settle_fields(key, [field].into_iter());
     let is_there = cx.keys.peek_hash(key)?.is_some_and(|hash| hash.contains(field));
     if !is_there {
-        cx.keys.apply(Effect::HashSet { key, pairs: vec![field, args.key(3)] });
+        cx.keys.apply(Effect::HashSet { key, pairs: vec![field, args.key(3)] })?;
         cx.keys.notify_field("hset", key, field);
     }
     cx.reply.integer(i64::from(!is_there));
@@ -160,7 +159,7 @@ fn hdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     fields.retain(|field| hash.is_some_and(|hash| hash.whole().contains(field)));
     let mut removed = 0;
     if !fields.is_empty() {
-        removed = cx.keys.apply_to_hash("hdel", key, &Effect::HashDelete { key, fields }).0;
+        removed = cx.keys.apply_to_hash("hdel", key, &Effect::HashDelete { key, fields })?.0;
     }
     cx.reply.integer(removed);
     Ok(())
@@ -178,9 +177,7 @@ fn hincrby(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     };
     let overflow = ErrorReply::new("ERR increment or decrement would overflow");
     let new = old.checked_add(increment).ok_or(overflow)?;
-    if cx.keys.count_between_regions(key, merge::Counted::Field(field), args.key(3))?.is_none() {
-        replace(cx, key, field, new.to_string().as_bytes());
-    }
+    cx.keys.add_text(key, Some(field), args.key(3), new.to_string().into_bytes())?;
     cx.keys.notify_field("hincrby", key, field);
     cx.reply.integer(new);
     Ok(())
@@ -200,26 +197,10 @@ fn hincrbyfloat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let sum = old
         .plus(increment)
         .ok_or(ErrorReply::new("ERR increment would produce NaN or Infinity"))?;
-    let counted = cx.keys.count_between_regions(key, merge::Counted::Field(field), args.key(3))?;
-    let text = counted.unwrap_or_else(|| {
-        let text = sum.to_text().into_bytes();
-        replace(cx, key, field, &text);
-        text
-    });
+    let text = cx.keys.add_text(key, Some(field), args.key(3), sum.to_text().into_bytes())?;
     cx.keys.notify_field("hincrbyfloat", key, field);
     cx.reply.bulk(&text);
     Ok(())
-}
-
-/// Gives a field another value; it expires when it did.
-fn replace(cx: &mut CommandContext<'_>, key: &[u8], field: &[u8], value: &[u8]) {
-    let hash = cx.keys.view_value(key);
-    let is_volatile = matches!(hash, Some(Value::Hash(hash)) if hash.deadline(field).is_some());
-    let pairs = vec![field, value];
-    cx.keys.apply(match is_volatile {
-        true => Effect::HashSetAndKeep { key, pairs },
-        false => Effect::HashSet { key, pairs },
-    });
 }
 
 fn hrandfield(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {

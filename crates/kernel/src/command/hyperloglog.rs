@@ -53,13 +53,11 @@ fn pfadd(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, bytes_max) = (args.key(1), sparse_bytes_max(cx));
     let keys = &mut *cx.command.keys;
     let encoding = peek(keys, key)?.map(|(_, encoding)| encoding);
-    let is_changed = match encoding {
-        _ if keys.region_of(key).is_some() => {
-            raise_shared(keys, key, args.iter_from(2).map(sketch::place))?
-        }
-        Some(Encoding::Dense) => add_to_dense(keys, key, args)?,
-        Some(Encoding::Sparse) | None => add_to_copy(keys, key, args, bytes_max)?,
-    };
+    let ranks = args.iter_from(2).map(sketch::place);
+    let is_changed = keys.raise(key, ranks, |keys| match encoding {
+        Some(Encoding::Dense) => add_to_dense(keys, key, args),
+        Some(Encoding::Sparse) | None => add_to_copy(keys, key, args, bytes_max),
+    })?;
     if is_changed {
         cx.command.keys.notify(Class::String, "pfadd", key);
     } else {
@@ -67,20 +65,6 @@ fn pfadd(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     }
     cx.command.reply.integer(i64::from(is_changed));
     Ok(())
-}
-
-/// Raises registers of a key that regions share. Returns whether the key has changed.
-#[cold]
-fn raise_shared(
-    keys: &mut Keyspace,
-    key: &[u8],
-    ranks: impl Iterator<Item = (usize, u8)>,
-) -> Result<bool, Stop> {
-    if let Some((bytes, Encoding::Sparse)) = peek(keys, key)? {
-        sketch::count(bytes).map_err(corrupt)?;
-    }
-    let ranks: Vec<merge::Rank> = ranks.map(|(index, rank)| (index as u16, rank)).collect();
-    Ok(keys.raise_between_regions(key, &ranks)?)
 }
 
 /// Register by register, where it stands.
@@ -93,7 +77,7 @@ fn add_to_dense(keys: &mut Keyspace, key: &[u8], args: &Args<'_>) -> Result<bool
         };
         if sketch::dense_register(bytes, index) < rank {
             let (at, value) = sketch::dense_written(bytes, index, rank);
-            keys.apply(Effect::SetRange { key, offset: at as u64, value: &value });
+            keys.apply(Effect::SetRange { key, offset: at as u64, value: &value })?;
             is_changed = true;
         }
     }
@@ -102,7 +86,7 @@ fn add_to_dense(keys: &mut Keyspace, key: &[u8], args: &Args<'_>) -> Result<bool
         let stale = sketch::stale_flag(flag);
         if stale != flag {
             let offset = sketch::CACHE_FLAG_AT as u64;
-            keys.apply(Effect::SetRange { key, offset, value: &[stale] });
+            keys.apply(Effect::SetRange { key, offset, value: &[stale] })?;
         }
     }
     Ok(is_changed)
@@ -138,8 +122,8 @@ fn write(keys: &mut Keyspace, key: &[u8], new: &[u8]) -> Result<(), Stop> {
     if new.len() < old.len() {
         // In two parts, as a string that was appended to stays one that can be edited.
         let (last, start) = new.split_last().expect("a sketch has a header");
-        keys.apply(Effect::SetString { key, value: start, expiry: Expiry::Keep });
-        keys.apply(Effect::Append { key, value: &[*last] });
+        keys.apply(Effect::SetString { key, value: start, expiry: Expiry::Keep })?;
+        keys.apply(Effect::Append { key, value: &[*last] })?;
         return Ok(());
     }
     let blocks = old.as_chunks::<32>().0.iter().zip(new.as_chunks::<32>().0);
@@ -150,7 +134,7 @@ fn write(keys: &mut Keyspace, key: &[u8], new: &[u8]) -> Result<(), Stop> {
         let tail = old[same..].iter().rev().zip(changed.iter().rev());
         changed = &changed[..changed.len() - tail.take_while(|(old, new)| old == new).count()];
     }
-    keys.apply(Effect::SetRange { key, offset: same as u64, value: changed });
+    keys.apply(Effect::SetRange { key, offset: same as u64, value: changed })?;
     Ok(())
 }
 
@@ -169,11 +153,8 @@ fn count_one(cx: &mut CommandContext<'_>, key: &[u8]) -> Result<u64, Stop> {
         return Ok(count);
     }
     let count = sketch::count(bytes).map_err(corrupt)?;
-    // A replica, and a master whose writes are held, only answer. Between regions the cache would count as a write.
-    if cx.keys.may_clean_up() && !cx.keys.is_global() {
-        let (at, value) = sketch::cache(count);
-        cx.keys.apply(Effect::SetRange { key, offset: at as u64, value: &value });
-    }
+    let (at, value) = sketch::cache(count);
+    cx.keys.cache_result(&Effect::SetRange { key, offset: at as u64, value: &value });
     Ok(count)
 }
 
@@ -201,11 +182,9 @@ fn pfmerge(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         }
     }
     let key = args.key(1);
-    if keys.region_of(key).is_some() {
-        raise_shared(keys, key, registers.iter().copied().enumerate())?;
-    } else {
-        merge_into(keys, key, &registers, has_dense, bytes_max)?;
-    }
+    keys.raise(key, registers.iter().copied().enumerate(), |keys| {
+        merge_into(keys, key, &registers, has_dense, bytes_max).map(|()| true)
+    })?;
     // It is told as what happened to the registers.
     cx.command.keys.notify(Class::String, "pfadd", key);
     cx.command.reply.ok();
@@ -276,7 +255,7 @@ fn pfdebug(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 fn make_dense(keys: &mut Keyspace, key: &[u8]) -> Result<Vec<u8>, Stop> {
     let (bytes, _) = peek(keys, key)?.expect("the caller has looked");
     let dense = sketch::to_dense(bytes).map_err(corrupt)?;
-    keys.apply_unheard(&Effect::SetString { key, value: &dense, expiry: Expiry::Keep });
+    keys.apply_unheard(keys.db(), &Effect::SetString { key, value: &dense, expiry: Expiry::Keep })?;
     Ok(dense)
 }
 

@@ -1,7 +1,5 @@
 //! Keys as such: DEL, EXISTS, TYPE, RENAME, COPY, MOVE, and whole databases.
 
-mod apart;
-
 use base::number::parse_i64;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
@@ -32,7 +30,7 @@ fn del(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let mut removed = 0;
     for key in args.iter_from(1) {
         if cx.keys.peek_entry(key).is_some() {
-            removed += cx.keys.apply(Effect::Delete { key }).0;
+            removed += cx.keys.apply(Effect::Delete { key })?.0;
             cx.keys.notify(Class::Generic, "del", key);
         }
     }
@@ -86,15 +84,10 @@ fn renamenx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn apply_rename(cx: &mut CommandContext<'_>, from: &[u8], to: &[u8]) -> Result<(), ErrorReply> {
+fn apply_rename(cx: &mut CommandContext<'_>, from: &[u8], to: &[u8]) -> CmdResult {
     let db = cx.keys.db();
     let old = cx.keys.kind_for_events(db, to);
-    if apart::may_part(cx.keys, from, to) {
-        apart::copy(cx.keys, from, db, to)?;
-        cx.keys.apply(Effect::Delete { key: from });
-    } else {
-        cx.keys.apply(Effect::Rename { from, to });
-    }
+    cx.keys.transfer(Effect::Rename { from, to })?;
     cx.keys.notify(Class::Generic, "rename_from", from);
     cx.keys.notify(Class::Generic, "rename_to", to);
     cx.keys.notify_overwritten(db, to, old);
@@ -123,11 +116,7 @@ fn copy(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         cx.keys.value(from).is_some() && (!cx.keys.exists_in(to_db, to) || is_replacing);
     if is_copied {
         let old = cx.keys.kind_for_events(to_db, to);
-        if apart::may_part(cx.keys, from, to) {
-            apart::copy(cx.keys, from, to_db, to)?;
-        } else {
-            cx.keys.apply(Effect::Copy { from, to_db, to });
-        }
+        cx.keys.transfer(Effect::Copy { from, to_db, to })?;
         cx.keys.notify_in(to_db, Class::Generic, "copy_to", to);
         cx.keys.notify_overwritten(to_db, to, old);
     }
@@ -143,12 +132,7 @@ fn move_key(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     }
     let is_moved = cx.keys.peek_entry(key).is_some() && !cx.keys.exists_in(to_db, key);
     if is_moved {
-        if cx.keys.is_global() {
-            apart::copy(cx.keys, key, to_db, key)?;
-            cx.keys.apply(Effect::Delete { key });
-        } else {
-            cx.keys.apply(Effect::Move { key, to_db });
-        }
+        cx.keys.transfer(Effect::Move { key, to_db })?;
         cx.keys.notify(Class::Generic, "move_from", key);
         cx.keys.notify_in(to_db, Class::Generic, "move_to", key);
     }
@@ -189,8 +173,7 @@ fn flush(cx: &mut CommandContext<'_>, args: &Args<'_>, effect: Effect<'_>) -> Cm
     if args.len() > 2 || (args.len() == 2 && !args.is(1, "sync") && !args.is(1, "async")) {
         return Err(ErrorReply::SYNTAX.into());
     }
-    cx.keys.check_flush()?;
-    cx.keys.flush(effect);
+    cx.keys.flush(effect)?;
     cx.reply.ok();
     Ok(())
 }
@@ -215,11 +198,8 @@ fn swapdb(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let b = database_number(args.key(2), &ErrorReply::new("ERR invalid second DB index"))?;
     let (a, b) = (existing(cx, a)?, existing(cx, b)?);
     if a != b {
-        if cx.keys.is_global() {
-            return Err(ErrorReply::from(format!("ERR {}", merge::Refusal::SwapDb)).into());
-        }
         settle_watched(cx, a, b);
-        cx.keys.swap_databases(a, b);
+        cx.keys.swap_databases(a, b)?;
     }
     cx.reply.ok();
     Ok(())

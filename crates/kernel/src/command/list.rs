@@ -11,7 +11,7 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 use super::bounds::{self, POP_KEYS};
 use super::element::{element, element_or_null};
 use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
-use crate::keyspace::Class;
+use crate::keyspace::{Applied, Class};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("lpush", Handler::Data(lpush)),
@@ -49,7 +49,7 @@ fn rpush(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 fn push(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdResult {
     let key = args.key(1);
     cx.keys.peek_list(key)?;
-    let length = cx.keys.apply(Effect::ListPush { key, end, values: args.from(2) });
+    let length = cx.keys.apply(Effect::ListPush { key, end, values: args.from(2) })?;
     cx.keys.notify(Class::List, pushed(end), key);
     cx.reply.integer(length.0);
     Ok(())
@@ -64,9 +64,10 @@ fn pushed(end: End) -> &'static str {
 }
 
 /// Takes elements that are there from an end.
-fn take(cx: &mut CommandContext<'_>, key: &[u8], end: End, count: usize) {
-    cx.keys.apply(Effect::ListPop { key, end, count: count as u64 });
+fn take(cx: &mut CommandContext<'_>, key: &[u8], end: End, count: usize) -> Applied<()> {
+    cx.keys.apply(Effect::ListPop { key, end, count: count as u64 })?;
     cx.keys.notify_removal(Class::List, popped(end), key);
+    Ok(())
 }
 
 /// The event of a pop at this end.
@@ -112,7 +113,7 @@ fn pop(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End, name: &str) -> Cm
             return Ok(());
         };
         element_or_null(&mut cx.reply, outermost(list, end).next());
-        take(cx, key, end, 1);
+        take(cx, key, end, 1)?;
         return Ok(());
     }
     let count = bounds::count(args, 2)?;
@@ -122,7 +123,7 @@ fn pop(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End, name: &str) -> Cm
     };
     let count = reply_outermost(&mut cx.reply, list, end, count);
     if count > 0 {
-        take(cx, key, end, count);
+        take(cx, key, end, count)?;
     }
     Ok(())
 }
@@ -174,7 +175,7 @@ fn lset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     // A master of Redis 7.2 has set what the lower half of the index names.
     let said = if cx.session.is_master { i64::from(lower_half(said)) } else { said };
     let index = bounds::index(said, list.len()).ok_or(ErrorReply::INDEX_OUT_OF_RANGE)?;
-    cx.keys.apply(Effect::ListSet { key, index: index as u64, value: args.key(3) });
+    cx.keys.apply(Effect::ListSet { key, index: index as u64, value: args.key(3) })?;
     cx.keys.notify(Class::List, "lset", key);
     cx.reply.ok();
     Ok(())
@@ -202,7 +203,7 @@ fn linsert(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         return Ok(());
     };
     let index = (at + offset) as u64;
-    let length = cx.keys.try_apply(Effect::ListInsert { key, index, value })?;
+    let length = cx.keys.apply(Effect::ListInsert { key, index, value })?;
     cx.keys.notify(Class::List, "linsert", key);
     cx.reply.integer(length.0);
     Ok(())
@@ -226,7 +227,7 @@ fn ltrim(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if let Some(list) = cx.keys.peek_list(key)? {
         let span = bounds::span(start, stop, list.len());
         let (start, count) = (span.start as u64, span.len() as u64);
-        cx.keys.apply(Effect::ListTrim { key, start, count });
+        cx.keys.apply(Effect::ListTrim { key, start, count })?;
         cx.keys.notify_removal(Class::List, "ltrim", key);
     }
     cx.reply.ok();
@@ -240,7 +241,7 @@ fn lrem(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         cx.keys.peek_list(key)?.is_some_and(|list| list.iter().any(|found| needle.is(found)));
     let mut removed = 0;
     if is_there {
-        removed = cx.keys.apply(Effect::ListRemove { key, count, value }).0;
+        removed = cx.keys.apply(Effect::ListRemove { key, count, value })?.0;
         cx.keys.notify_removal(Class::List, "lrem", key);
     }
     cx.reply.integer(removed);
@@ -348,7 +349,7 @@ impl<'a> Lmpop<'a> {
             cx.reply.bulk(key);
             let count = reply_outermost(&mut cx.reply, list, self.end, self.count);
             let phrase = cx.keys.stream().phrase();
-            take(cx, key, self.end, count);
+            take(cx, key, self.end, count)?;
             let name: &[u8] = if self.end == End::Head { b"LPOP" } else { b"RPOP" };
             let (db, count) = (cx.keys.db(), count.to_string());
             cx.keys.stream_mut().instead(phrase, db, &[name, key, count.as_bytes()]);

@@ -147,7 +147,7 @@ fn migrate(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
 
 /// What arrived is gone from here, whatever became of the others.
 fn finish(cx: &mut CommandContext<'_>, outcome: Outcome) -> CmdResult {
-    outcome.apply(cx.keys);
+    outcome.apply(cx.keys)?;
     match outcome.failure {
         Some(error) => Err(error.into()),
         None => {

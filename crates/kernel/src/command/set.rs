@@ -10,7 +10,7 @@ use super::bounds::{self, Sample};
 use super::element::{element, element_or_null};
 use super::scan::{self, Scan};
 use super::{Args, Binding, CmdResult, CommandContext, Handler};
-use crate::keyspace::{Class, in_parts};
+use crate::keyspace::{Class, try_in_parts};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("sadd", Handler::Data(sadd)),
@@ -37,9 +37,8 @@ fn sadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let set = cx.keys.peek_set(key)?;
     let is_new = |member| set.is_none_or(|set| !set.contains(member));
     let mut added = 0;
-    // Between regions a member that is present must still win against an earlier removal.
-    if args.iter_from(2).any(is_new) || cx.keys.region_of(key).is_some() {
-        added = cx.keys.apply(Effect::SetAdd { key, members: args.from(2) }).0;
+    if args.iter_from(2).any(is_new) || cx.keys.logs_repeated_adds(key) {
+        added = cx.keys.apply(Effect::SetAdd { key, members: args.from(2) })?.0;
     }
     if added > 0 {
         cx.keys.notify(Class::Set, "sadd", key);
@@ -55,7 +54,7 @@ fn srem(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     members.retain(|member| set.is_some_and(|set| set.contains(member)));
     let mut removed = 0;
     if !members.is_empty() {
-        removed = cx.keys.apply(Effect::SetRemove { key, members }).0;
+        removed = cx.keys.apply(Effect::SetRemove { key, members })?.0;
         cx.keys.notify_removal(Class::Set, "srem", key);
     }
     cx.reply.integer(removed);
@@ -101,10 +100,10 @@ fn smove(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_there = set.contains(member);
     let is_new = !cx.keys.peek_set(target)?.is_some_and(|set| set.contains(member));
     if is_there && source != target {
-        cx.keys.apply(Effect::SetRemove { key: source, members: vec![member] });
+        cx.keys.apply(Effect::SetRemove { key: source, members: vec![member] })?;
         cx.keys.notify_removal(Class::Set, "srem", source);
         if is_new {
-            cx.keys.apply(Effect::SetAdd { key: target, members: vec![member] });
+            cx.keys.apply(Effect::SetAdd { key: target, members: vec![member] })?;
             cx.keys.notify(Class::Set, "sadd", target);
         }
     }
@@ -141,7 +140,7 @@ fn spop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let members = cx.keys.temporary(members);
     if is_all {
         let phrase = cx.keys.stream().phrase();
-        cx.keys.apply(Effect::Delete { key });
+        cx.keys.apply(Effect::Delete { key })?;
         if let [member] = members.as_slice() {
             // Redis names the member, also when nothing is left behind it.
             let db = cx.keys.db();
@@ -149,13 +148,11 @@ fn spop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         }
     } else {
         cx.keys.check_room(members.iter().map(Vec::len))?;
-        in_parts(
+        try_in_parts(
             members.iter().map(Vec::as_slice),
             |member| member.len(),
-            |part| {
-                cx.keys.apply(Effect::SetRemove { key, members: part.to_vec() });
-            },
-        );
+            |part| cx.keys.apply(Effect::SetRemove { key, members: part.to_vec() }),
+        )?;
     }
     cx.keys.notify_removal(Class::Set, "spop", key);
     Ok(())

@@ -20,7 +20,7 @@ use wire::resp::reply::ErrorReply;
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::client::Session;
-use crate::keyspace::{Class, Keyspace, Stored, in_parts};
+use crate::keyspace::{Class, Keyspace, Stored, try_in_parts};
 
 pub(crate) const COMMANDS: &[Binding] =
     &[("sort", Handler::Data(sort)), ("sort_ro", Handler::Data(sort_ro))];
@@ -270,17 +270,17 @@ fn look_up(keys: &mut Keyspace, pattern: &[u8], element: &[u8]) -> Option<Vec<u8
 }
 
 /// Makes `results` the list under `target`; without results there is no list.
-fn store(keys: &mut Keyspace, target: &[u8], results: &[Vec<u8>]) -> Result<(), ErrorReply> {
+fn store(keys: &mut Keyspace, target: &[u8], results: &[Vec<u8>]) -> CmdResult {
     keys.check_room(results.iter().map(Vec::len))?;
-    let was_there = keys.make_way(target, results.is_empty());
-    in_parts(
+    let was_there = keys.make_way(target, results.is_empty())?;
+    try_in_parts(
         results.iter().map(Vec::as_slice),
         |result| result.len(),
         |part| {
             let values = part.to_vec();
-            keys.apply(Effect::ListPush { key: target, end: End::Tail, values });
+            keys.apply(Effect::ListPush { key: target, end: End::Tail, values })
         },
-    );
+    )?;
     let stored = Stored::of(results.is_empty(), was_there);
     keys.notify_stored(Class::List, "sortstore", target, stored);
     Ok(())

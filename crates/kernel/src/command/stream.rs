@@ -190,7 +190,7 @@ fn xsetid(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     }
     let entries_added = entries_added.unwrap_or(stream.entries_added());
     let max_deleted = if max_deleted == StreamId::MIN { stream.max_deleted() } else { max_deleted };
-    cx.keys.apply(Effect::StreamSet { key, last_id, max_deleted, entries_added });
+    cx.keys.apply(Effect::StreamSet { key, last_id, max_deleted, entries_added })?;
     cx.keys.notify(Class::Stream, "xsetid", key);
     cx.reply.ok();
     Ok(())

@@ -12,7 +12,7 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::expiry::{self, Unit};
 use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop, bounds};
-use crate::keyspace::{Class, Keyspace};
+use crate::keyspace::{Applied, Class, Keyspace};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("get", Handler::Data(get)),
@@ -66,19 +66,20 @@ fn get(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 
 /// What SET and its relatives do, and tell subscribers.
 #[inline]
-fn put(keys: &mut Keyspace, key: &[u8], value: &[u8], expiry: Expiry) {
+fn put(keys: &mut Keyspace, key: &[u8], value: &[u8], expiry: Expiry) -> Applied<()> {
     keys.notify_before_set(key);
-    keys.apply(Effect::SetString { key, value, expiry });
+    keys.apply(Effect::SetString { key, value, expiry })?;
     keys.notify(Class::String, "set", key);
     if let Expiry::At(_) = expiry {
         keys.notify(Class::Generic, "expire", key);
     }
+    Ok(())
 }
 
 fn set(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, value) = (args.key(1), args.key(2));
     if args.len() == 3 {
-        put(cx.keys, key, value, Expiry::Clear);
+        put(cx.keys, key, value, Expiry::Clear)?;
         cx.reply.ok();
         return Ok(());
     }
@@ -94,10 +95,10 @@ fn set(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
             if cx.keys.is_past(at) && ReplyChange::PastSetEvents.is_in(cx.reply.version()) =>
         {
             if cx.keys.peek_entry(key).is_some() {
-                delete(cx.keys, key);
+                delete(cx.keys, key)?;
             }
         }
-        expiry => put(cx.keys, key, value, expiry),
+        expiry => put(cx.keys, key, value, expiry)?,
     }
     match (options.returns_old, is_allowed) {
         (true, _) => {}
@@ -111,7 +112,7 @@ fn setnx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, value) = (args.key(1), args.key(2));
     let is_missing = cx.keys.peek_entry(key).is_none();
     if is_missing {
-        put(cx.keys, key, value, Expiry::Clear);
+        put(cx.keys, key, value, Expiry::Clear)?;
     }
     cx.reply.integer(i64::from(is_missing));
     Ok(())
@@ -132,7 +133,7 @@ fn set_with_expiry(
     command: &str,
 ) -> CmdResult {
     let at = unit.deadline(args.int(2)?, cx.keys.times(), command)?;
-    put(cx.keys, args.key(1), args.key(3), Expiry::At(at));
+    put(cx.keys, args.key(1), args.key(3), Expiry::At(at))?;
     cx.reply.ok();
     Ok(())
 }
@@ -143,7 +144,7 @@ fn getset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, value) = (args.key(1), args.key(2));
     let old = cx.keys.string(key)?;
     reply_string(&mut cx.reply, old);
-    put(cx.keys, key, value, Expiry::Clear);
+    put(cx.keys, key, value, Expiry::Clear)?;
     Ok(())
 }
 
@@ -152,14 +153,15 @@ fn getdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let old = cx.keys.string(key)?;
     reply_string(&mut cx.reply, old);
     if old.is_some() {
-        delete(cx.keys, key);
+        delete(cx.keys, key)?;
     }
     Ok(())
 }
 
-fn delete(keys: &mut Keyspace, key: &[u8]) {
-    keys.apply(Effect::Delete { key });
+fn delete(keys: &mut Keyspace, key: &[u8]) -> Applied<()> {
+    keys.apply(Effect::Delete { key })?;
     keys.notify(Class::Generic, "del", key);
+    Ok(())
 }
 
 fn delex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
@@ -186,7 +188,7 @@ fn delifeq(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 fn delete_when(cx: &mut CommandContext<'_>, key: &[u8], when: When<'_>) -> CmdResult {
     let is_allowed = when.holds(cx.keys, key)?;
     if is_allowed {
-        delete(cx.keys, key);
+        delete(cx.keys, key)?;
     }
     cx.reply.integer(i64::from(is_allowed));
     Ok(())
@@ -246,8 +248,8 @@ fn getex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     };
     reply_string(&mut cx.reply, string);
     match (deadline, option) {
-        (Some(at), _) => expiry::expire_at(cx.keys, key, at),
-        (None, GetexOption::Persist) => expiry::persist(cx.keys, key),
+        (Some(at), _) => expiry::expire_at(cx.keys, key, at)?,
+        (None, GetexOption::Persist) => expiry::persist(cx.keys, key)?,
         (None, GetexOption::Nothing | GetexOption::Time { .. }) => false,
     };
     Ok(())
@@ -267,7 +269,7 @@ fn mget(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 
 fn mset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     check_pairs(args, "mset")?;
-    set_pairs(cx, args);
+    set_pairs(cx, args)?;
     cx.reply.ok();
     Ok(())
 }
@@ -276,7 +278,7 @@ fn msetnx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     check_pairs(args, "msetnx")?;
     let is_free = args.iter_from(1).step_by(2).all(|key| cx.keys.peek_entry(key).is_none());
     if is_free {
-        set_pairs(cx, args);
+        set_pairs(cx, args)?;
     }
     cx.reply.integer(i64::from(is_free));
     Ok(())
@@ -294,7 +296,9 @@ fn msetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         is_allowed &= options.allow(cx.keys, args.key(at))?;
     }
     if is_allowed {
-        keys.for_each(|at| put(cx.keys, args.key(at), args.key(at + 1), options.expiry));
+        for at in keys {
+            put(cx.keys, args.key(at), args.key(at + 1), options.expiry)?;
+        }
     }
     cx.reply.integer(i64::from(is_allowed));
     Ok(())
@@ -307,11 +311,12 @@ fn check_pairs(args: &Args<'_>, command: &str) -> CmdResult {
     Ok(())
 }
 
-fn set_pairs(cx: &mut CommandContext<'_>, args: &Args<'_>) {
+fn set_pairs(cx: &mut CommandContext<'_>, args: &Args<'_>) -> Applied<()> {
     for at in (1..args.len()).step_by(2) {
         let (key, value) = (args.key(at), args.key(at + 1));
-        put(cx.keys, key, value, Expiry::Clear);
+        put(cx.keys, key, value, Expiry::Clear)?;
     }
+    Ok(())
 }
 
 // --- ranges
@@ -321,7 +326,7 @@ fn append(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let keys = &mut *cx.command.keys;
     let old = keys.peek_string(key)?.map_or(0, StringRef::len);
     check_length(cx.node.env.config.settings().proto_max_bulk_len, old as u64, value)?;
-    let length = keys.try_apply(Effect::Append { key, value })?;
+    let length = keys.apply(Effect::Append { key, value })?;
     keys.notify(Class::String, "append", key);
     cx.command.reply.integer(length.0);
     Ok(())
@@ -338,7 +343,7 @@ fn setrange(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         return Ok(());
     }
     check_length(cx.node.env.config.settings().proto_max_bulk_len, offset, value)?;
-    let length = keys.try_apply(Effect::SetRange { key, offset, value })?;
+    let length = keys.apply(Effect::SetRange { key, offset, value })?;
     keys.notify(Class::String, "setrange", key);
     cx.command.reply.integer(length.0);
     Ok(())
@@ -411,7 +416,7 @@ fn add(cx: &mut CommandContext<'_>, key: &[u8], delta: i64) -> CmdResult {
     if old.checked_add(delta).is_none() {
         return Err(OVERFLOW.into());
     }
-    let new = cx.keys.apply(Effect::IncrBy { key, delta });
+    let new = cx.keys.apply(Effect::IncrBy { key, delta })?;
     cx.keys.notify(Class::String, "incrby", key);
     cx.reply.integer(new.0);
     Ok(())
@@ -433,19 +438,13 @@ fn incrbyfloat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// Adds `amount` to a key, and returns the new value. The log gets `sum` as text, so replicas cannot round differently.
-/// A global instance logs `amount` instead, so that the increments of all regions add up.
 fn add_float(
     keys: &mut Keyspace,
     key: &[u8],
     amount: &[u8],
     sum: Extended,
 ) -> Result<Vec<u8>, Stop> {
-    let counted = keys.count_between_regions(key, merge::Counted::String, amount)?;
-    let value = counted.unwrap_or_else(|| {
-        let value = sum.to_text().into_bytes();
-        keys.apply(Effect::SetString { key, value: &value, expiry: Expiry::Keep });
-        value
-    });
+    let value = keys.add_text(key, None, amount, sum.to_text().into_bytes())?;
     keys.notify(Class::String, "incrbyfloat", key);
     Ok(value)
 }

@@ -73,7 +73,7 @@ fn zrem(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     members.retain(|member| zset.is_some_and(|zset| zset.score(member).is_some()));
     let mut removed = 0;
     if !members.is_empty() {
-        removed = cx.keys.apply(Effect::ZsetRemove { key, members }).0;
+        removed = cx.keys.apply(Effect::ZsetRemove { key, members })?.0;
         cx.keys.notify_removal(Class::Zset, "zrem", key);
     }
     cx.reply.integer(removed);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use store::evict::Policy;
 use store::memory;
 
 use super::{Eviction, Room, not_counted};
@@ -17,6 +18,9 @@ const KEYS_PER_LOOK: u32 = 16;
 /// in each region. Without a margin, a region could not follow an equal one up to its limit, and so would never get
 /// the removals that come next.
 const MARGIN_PART: u64 = 10;
+/// The same for a read-only cache, which depends on the evictions of the writable regions. After a large write those
+/// evictions take many batches, and a held batch would keep all later evictions out.
+const FOLLOWER_MARGIN_PART: u64 = 2;
 
 impl Eviction {
     /// Evicts keys while the data takes more than `maxmemory`, within the time that one command may take.
@@ -39,7 +43,7 @@ impl Eviction {
 
     #[cold]
     fn evict(&mut self, env: &mut Environment, front: &mut Frontend, keys: &mut Keyspace) -> Room {
-        if !keys.may_clean_up() || env.is_loading {
+        if !keys.may_clean_up() || env.is_loading || keys.only_follows() {
             return Room::Enough;
         }
         // In this order: what is freed between the two looks must not evict keys.
@@ -63,7 +67,9 @@ impl Eviction {
             if is_look_due && monotonic_clock().since(began) > patience {
                 break Room::Unfinished;
             }
-            let Some(bytes) = keys.evict(policy, samples) else { break Room::None };
+            let Some(bytes) = keys.free_waiting().or_else(|| keys.evict(policy, samples)) else {
+                break Room::None;
+            };
             freed += bytes;
             evicted += 1;
         };
@@ -91,9 +97,12 @@ impl Eviction {
     ) -> bool {
         let maxmemory = env.limits.maxmemory;
         let spared = unfreed(keys) + self.spared(env, front) + request_bytes as u64;
+        let evicts = env.config.settings().maxmemory_policy != Policy::NoEviction;
+        let part =
+            if evicts && keys.is_read_only_region() { FOLLOWER_MARGIN_PART } else { MARGIN_PART };
         maxmemory > 0
             && counted(env, front, keys).saturating_sub(spared)
-                > maxmemory.saturating_add(maxmemory / MARGIN_PART)
+                > maxmemory.saturating_add(maxmemory / part)
     }
 
     /// Counted memory that is about to be freed (bytes).

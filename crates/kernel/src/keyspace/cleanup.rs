@@ -3,27 +3,40 @@
 //! Invariant: callers ask `may_clean_up` first; a replica, and a master whose writes are held, remove nothing, but for what
 //! the clients of a writable replica have given a deadline themselves.
 
+use merge::Cause;
 use store::evict::Policy;
 use store::expire::{DueFields, Slice};
-use store::{Hash, Value, memory};
+use store::{Hash, Value, in_parts, memory};
 use wire::effect::{Effect, Expiry};
 use wire::record::Flags;
 
-use super::{Class, Keyspace, in_parts};
+use super::{Applied, Class, Keyspace};
 
 /// Deadlines of its own that a replica remembers; keys beyond that stay until the next full synchronisation.
 const OWN_DEADLINES_MAX: usize = 1 << 20;
 /// Elements by which the size of a victim is judged.
 const SIZE_SAMPLES: usize = 5;
-/// How many victims are drawn in search of a victim that no transaction has locked.
+/// How many victims are drawn in search of a victim that may be removed.
 const VICTIMS_MAX: usize = 16;
+/// The volatile keys that one search for due values visits in place of an eviction.
+const SEARCHED_KEYS: usize = 256;
 
 impl Keyspace {
-    /// Removes a due key that was met.
-    pub(crate) fn delete_due(&mut self, db: u16, key: &[u8]) {
-        self.apply_in(db, &Effect::Delete { key }, Flags::EXPIRED);
+    /// Removes a due key. After a refusal the key stays hidden, and the expiry cycle meets it again.
+    pub(super) fn expire(&mut self, db: u16, key: &[u8]) {
+        _ = self.delete_due(db, key, Cause::Expiry);
+    }
+
+    /// The same for due fields.
+    fn expire_fields(&mut self, db: u16, key: &[u8], fields: Vec<&[u8]>) {
+        _ = self.delete_fields(db, key, fields, Cause::Expiry);
+    }
+
+    pub(super) fn delete_due(&mut self, db: u16, key: &[u8], cause: Cause) -> Applied<()> {
+        self.write(db, &Effect::Delete { key }, Flags::EXPIRED, cause)?;
         self.tally.expired += 1;
         self.notify_in(db, Class::Expired, "expired", key);
+        Ok(())
     }
 
     /// Remembers the key of an effect that a client of a writable replica caused, if that gives it a deadline.
@@ -53,7 +66,7 @@ impl Keyspace {
         keys.retain(|(db, key)| {
             let deadline = self.store.db(*db).get(key).and_then(store::Entry::expiry);
             if deadline.is_some_and(|at| at <= self.now) {
-                self.delete_due(*db, key);
+                self.expire(*db, key);
                 return false;
             }
             deadline.is_some()
@@ -70,16 +83,12 @@ impl Keyspace {
             slice.due = due.len();
         }
         if self.is_global() {
-            let deadline =
-                |db, key: &[u8]| self.store.db(db).get(key).and_then(store::Entry::expiry);
-            due.retain(|key| {
-                deadline(key.db, &key.key)
-                    .is_some_and(|at| self.may_expire(key.db, &key.key, None, at))
-            });
+            due.retain(|key| self.may_expire(key.db, &key.key, None));
+            self.note_waiting(due.len() < slice.due);
             slice.due = due.len();
         }
         for key in due {
-            self.delete_due(key.db, &key.key);
+            self.expire(key.db, &key.key);
         }
         slice
     }
@@ -126,24 +135,33 @@ impl Keyspace {
         }
     }
 
-    fn delete_due_fields(&mut self, key: &[u8], fields: Vec<&[u8]>) {
-        if !fields.is_empty() {
-            self.delete_fields(self.db, key, fields, "hexpired");
-        }
+    fn delete_due_fields(&mut self, key: &[u8], mut fields: Vec<&[u8]>) {
+        fields.retain(|field| self.may_expire(self.db, key, Some(field)));
+        self.expire_fields(self.db, key, fields);
     }
 
-    /// Removes fields because of their deadlines, and tells of `event`.
-    pub(crate) fn delete_fields(
+    /// Removes fields to which a client gives a deadline in the past.
+    pub(crate) fn expire_fields_now(&mut self, key: &[u8], fields: Vec<&[u8]>) -> Applied<()> {
+        self.delete_fields(self.db, key, fields, Cause::Client)
+    }
+
+    /// Removes fields because of their deadlines.
+    pub(super) fn delete_fields(
         &mut self,
         db: u16,
         key: &[u8],
         fields: Vec<&[u8]>,
-        event: &'static str,
-    ) {
+        cause: Cause,
+    ) -> Applied<()> {
+        if fields.is_empty() {
+            return Ok(());
+        }
         let effect = Effect::HashDelete { key, fields };
-        let deleted = self.apply_in(db, &effect, Flags::EXPIRED).0;
+        let deleted = self.write(db, &effect, Flags::EXPIRED, cause)?.0;
         self.tally.expired_fields += deleted.unsigned_abs();
+        let event = if cause == Cause::Client { "hdel" } else { "hexpired" };
         self.notify_hash(db, event, key, &effect);
+        Ok(())
     }
 
     /// Looks at about `budget` hashes that have fields with deadlines and removes about `budget` due fields at most.
@@ -155,40 +173,62 @@ impl Keyspace {
             slice.due = due.iter().map(|hash| hash.fields.len()).sum();
         }
         if self.is_global() {
-            for hash in &mut due {
-                let stored = self.store.db(hash.db).get(&hash.key).map(store::Entry::value);
-                let Some(Value::Hash(stored)) = stored else { continue };
-                let (db, key) = (hash.db, &hash.key);
-                hash.fields.retain(|field| {
-                    stored
-                        .deadline(field)
-                        .is_some_and(|at| self.may_expire(db, key, Some(field), at))
-                });
+            for DueFields { db, key, fields } in &mut due {
+                fields.retain(|field| self.may_expire(*db, key, Some(field)));
             }
-            due.retain(|hash| !hash.fields.is_empty());
-            slice.due = due.iter().map(|hash| hash.fields.len()).sum();
+            let left: usize = due.iter().map(|hash| hash.fields.len()).sum();
+            self.note_waiting(left < slice.due);
+            slice.due = left;
         }
         for DueFields { db, key, fields } in due {
             let fields = fields.iter().map(|field| &**field).collect();
-            self.delete_fields(db, &key, fields, "hexpired");
+            self.expire_fields(db, &key, fields);
         }
         slice
+    }
+
+    fn note_waiting(&mut self, is_waiting: bool) {
+        self.global_mut().into_iter().for_each(|global| global.has_waiting_expiries |= is_waiting);
+    }
+
+    /// Frees some due values that wait for a region that is away. Returns about their memory (bytes); `None`: none was found.
+    pub(crate) fn free_waiting(&mut self) -> Option<u64> {
+        self.global_mut().filter(|it| it.has_waiting_expiries)?.is_memory_short = true;
+        // The removals add stamps and log, which do not count against `maxmemory`.
+        let counted = |keys: &Keyspace| {
+            let stamps = keys.global().map_or(0, |global| global.shard.stamp_bytes());
+            keys.kept_bytes().saturating_sub((stamps + keys.open_bytes()) as u64)
+        };
+        let before = counted(self);
+        // The first slice may be the short end of a round.
+        let has_found = (0..2).any(|_| {
+            self.expire_slice(SEARCHED_KEYS).due + self.expire_fields_slice(SEARCHED_KEYS).due > 0
+        });
+        let global = self.global_mut()?;
+        (global.is_memory_short, global.has_waiting_expiries) = (false, has_found);
+        has_found.then(|| before.saturating_sub(counted(self)))
     }
 
     /// Removes the key that should go next, and tells how much memory it takes, about (bytes); `None` when the policy finds
     /// none that may.
     pub(crate) fn evict(&mut self, policy: Policy, samples: usize) -> Option<u64> {
-        let mut victims = (0..VICTIMS_MAX)
-            .map_while(|_| self.evictor.victim(&self.store, policy, samples, &mut self.rng));
-        let victim = victims.find(|it| self.transactions.table.holder(&it.key).is_none())?;
-        if !self.may_evict(&victim.key) {
-            return None;
-        }
+        let mut draws = 0..VICTIMS_MAX;
+        let victim = loop {
+            draws.next()?;
+            let victim = self.evictor.victim(&self.store, policy, samples, &mut self.rng)?;
+            if self.transactions.table.holder(&victim.key).is_none() && self.may_remove(&victim.key)
+            {
+                break victim;
+            }
+        };
         let size = self.store.db(victim.db).memory_usage(&victim.key, SIZE_SAMPLES);
         let unfreed = self.store.graveyard().unfreed_bytes();
         let size = memory::plausible(size.unwrap_or(0), unfreed) as u64;
         let kept = self.kept_bytes();
-        self.apply_in(victim.db, &Effect::Delete { key: &victim.key }, Flags::EVICTED);
+        // A due victim may be in use in a region that has extended its deadline.
+        let is_due = self.is_global() && self.is_expired(victim.db, &victim.key);
+        let cause = if is_due { Cause::Expiry } else { Cause::Cleanup };
+        self.write(victim.db, &Effect::Delete { key: &victim.key }, Flags::EVICTED, cause).ok()?;
         self.tally.evicted += 1;
         self.notify_in(victim.db, Class::Evicted, "evicted", &victim.key);
         let freed = kept.saturating_sub(self.kept_bytes());

@@ -4,14 +4,13 @@
 //! - A note and its effects are one atomic group.
 //! - While a [`Writer`] exists the keyspace has no stamps, so the outcome of a merge is not stamped again.
 
+pub(super) mod redo;
 mod state;
 
 use base::{Slot, SlotSet, UnixMs};
 use catalog::{Args, CommandSpec, Flag};
-use merge::{
-    Amount, Cause, Conflict, Counted, Host, Mode, Note, Rank, Refusal, Region, Rule, Shard, Slots,
-};
-use store::{Entry, Outcome, Store, Value};
+use merge::{Cause, Conflict, Host, Mode, Note, Refusal, Region, Rule, Shard, Slots, Waiting};
+use store::{Entry, Store, Value};
 use wire::effect::{Effect, Expiry};
 use wire::record::Flags;
 use wire::resp::reply::ErrorReply;
@@ -35,7 +34,7 @@ pub(crate) fn slot_set(slots: &Slots) -> SlotSet {
     slots.clone().filter_map(Slot::new).collect()
 }
 
-fn error_of(refusal: Refusal) -> ErrorReply {
+pub(super) fn error_of(refusal: Refusal) -> ErrorReply {
     let code = match refusal {
         Refusal::ReadOnly | Refusal::ClockOff => "READONLY",
         Refusal::Fenced => "TRYAGAIN",
@@ -50,7 +49,7 @@ fn is_open(shard: &Shard, key: &[u8]) -> bool {
 }
 
 /// The text of a string, a field or a score.
-fn text_of(stored: Option<&Entry>, element: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn text_of(stored: Option<&Entry>, element: &[u8]) -> Option<Vec<u8>> {
     match stored?.value() {
         Value::String(string) => Some(string.text(&mut itoa::Buffer::new()).to_vec()),
         Value::Hash(hash) => hash.get(element).map(|value| value.to_vec()),
@@ -78,6 +77,9 @@ pub(crate) struct Writer<'k> {
     pub(crate) conflicts: Vec<protocol::global::Conflict>,
     pub(crate) conflict_count: u64,
     mark: Option<(merge::Member, merge::Stamp)>,
+    /// This region, and the sizes of the changes that it has written as repairs of a merge (bytes).
+    region: Region,
+    repairs: Vec<u64>,
 }
 
 impl Host for Writer<'_> {
@@ -98,7 +100,7 @@ impl Host for Writer<'_> {
         if self.is_merging {
             self.events.take().into_iter().for_each(|events| self.keys.notify_merged(&events));
             if let Note::Change(change) = note {
-                self.events = self.keys.merged_events(change.db, change.key);
+                self.events = self.keys.merged_events(change);
             }
         }
         self.buffer.clear();
@@ -108,6 +110,10 @@ impl Host for Writer<'_> {
             Note::Former(&inner).encode(&mut self.buffer);
         } else if let Note::Mark(mark) = note {
             self.mark = Some((mark.member, mark.stamp));
+        } else if self.is_merging
+            && matches!(note, Note::Change(it) if it.stamp.region() == self.region)
+        {
+            self.repairs.push(self.buffer.len() as u64);
         }
         self.bytes += self.buffer.len() as u64;
         self.keys.mark(&Effect::Note { bytes: &self.buffer });
@@ -148,18 +154,30 @@ impl Writer<'_> {
         effect: &Effect<'_>,
         cause: Cause,
     ) -> Result<(), Refusal> {
-        let (now, bytes) = (self.now, self.bytes);
-        global.shard.write(self, db, effect, cause, now)?;
-        global.count_write(self.bytes - bytes);
-        // No slot is in both timelines.
-        let Some(former) = &mut global.former else { return Ok(()) };
-        self.is_former = true;
-        let written = former.write(self, db, effect, cause, now);
-        self.is_former = false;
-        written
+        let now = self.now;
+        self.in_timelines(global, |shard, writer| {
+            shard.write(writer, db, effect, cause, now).map(|()| true)
+        })
+        .map(drop)
     }
 
-    /// Stamps a write that cannot be refused any more.
+    /// Offers a write to both timelines, which have no slot in common. Returns whether `write` has returned `true`.
+    pub(super) fn in_timelines(
+        &mut self,
+        global: &mut Global,
+        write: impl Fn(&mut Shard, &mut Writer<'_>) -> Result<bool, Refusal>,
+    ) -> Result<bool, Refusal> {
+        let bytes = self.bytes;
+        let is_written = write(&mut global.shard, self)?;
+        global.count_write(self.bytes - bytes);
+        let Some(former) = &mut global.former else { return Ok(is_written) };
+        self.is_former = true;
+        let written = write(former, self);
+        self.is_former = false;
+        Ok(written? || is_written)
+    }
+
+    /// Stamps one of the effects that build a value of any size. The caller has checked that the slot takes writes.
     pub(crate) fn stamp_anyway(
         &mut self,
         global: &mut Global,
@@ -167,32 +185,14 @@ impl Writer<'_> {
         effect: &Effect<'_>,
         cause: Cause,
     ) {
-        let stamped = match (self.stamp(global, db, effect, cause), effect) {
-            // RESTORE, BITOP and BITFIELD build a large string in parts. Other regions get the whole result.
-            (
-                Err(Refusal::TooLarge),
-                &(Effect::Append { key, value } | Effect::SetRange { key, value, .. }),
-            ) => {
-                let mut text = text_of(self.keys.store.db(db).get(key), &[]).unwrap_or_default();
-                let start = if let Effect::SetRange { offset, .. } = effect {
-                    *offset as usize
-                } else {
-                    text.len()
-                };
-                text.resize(text.len().max(start + value.len()), 0);
-                text[start..][..value.len()].copy_from_slice(value);
-                self.stamp(
-                    global,
-                    db,
-                    &Effect::SetString { key, value: &text, expiry: Expiry::Keep },
-                    cause,
-                )
-            }
-            (stamped, _) => stamped,
-        };
-        if let Err(refusal) = stamped {
-            tracing::error!(%refusal, "a write stays in this region: pollux global verify finds its key");
+        let mut stamped = self.stamp(global, db, effect, cause);
+        if stamped == Err(Refusal::TooLarge)
+            && let Some((key, text)) = self.keys.edited_text(db, effect)
+        {
+            let whole = Effect::SetString { key, value: &text, expiry: Expiry::Keep };
+            stamped = self.stamp(global, db, &whole, cause);
         }
+        stamped.expect("an open slot takes the effects that build a value");
     }
 }
 
@@ -229,9 +229,12 @@ impl Keyspace {
             conflicts: Vec::new(),
             conflict_count: 0,
             mark: None,
+            region: global.shard.member().region,
+            repairs: Vec::new(),
         };
         let result = work(&mut global, &mut writer);
-        let Writer { buffer, mark, .. } = writer;
+        let Writer { buffer, mark, repairs, .. } = writer;
+        repairs.into_iter().for_each(|bytes| global.count_write(bytes));
         if buffer.capacity() <= BUFFER_BYTES_MAX {
             global.buffer = buffer;
         }
@@ -243,84 +246,22 @@ impl Keyspace {
         Some(result)
     }
 
-    #[inline(never)]
-    pub(super) fn put_down_stamped(
-        &mut self,
+    /// The key and the whole string after an `Append` or a `SetRange`. `None`: the effect is of another kind.
+    pub(super) fn edited_text<'e>(
+        &self,
         db: u16,
-        effect: &Effect<'_>,
-        flags: Flags,
-    ) -> Outcome {
-        let cause = if flags == Flags::NONE { Cause::Client } else { Cause::Cleanup };
-        let outcome = self.with_global(|global, writer| {
-            writer.stamp_anyway(global, db, effect, cause);
-            writer.keys.put_down(db, effect, flags)
-        });
-        outcome.expect("the caller has seen the stamps")
-    }
-
-    /// As [`Keyspace::apply`], for an effect that a global instance refuses if the value is large.
-    #[inline]
-    pub(crate) fn try_apply(&mut self, effect: Effect<'_>) -> Result<Outcome, ErrorReply> {
-        if !self.is_global() {
-            return Ok(self.apply(effect));
-        }
-        let db = self.db;
-        let outcome = self.with_global(|global, writer| {
-            writer.stamp(global, db, &effect, Cause::Client).map_err(error_of)?;
-            Ok(writer.keys.apply(effect))
-        });
-        outcome.expect("the instance is global")
-    }
-
-    /// Adds to a shared counter, and returns its new text. `None`: the key is not shared, and nothing has changed.
-    #[inline]
-    pub(crate) fn count_between_regions(
-        &mut self,
-        key: &[u8],
-        counted: Counted<'_>,
-        amount: &[u8],
-    ) -> Result<Option<Vec<u8>>, ErrorReply> {
-        if self.timeline_of(key).is_none() {
-            return Ok(None);
-        }
-        let (db, amount) =
-            (self.db, Amount::parse(amount).ok_or_else(|| error_of(Refusal::OutOfRange))?);
-        let added = self.with_global(|global, writer| {
-            let now = writer.now;
-            global.shard.add(writer, db, key, counted, amount, now)?;
-            global.count_write(writer.bytes);
-            writer.is_former = true;
-            global
-                .former
-                .as_mut()
-                .map_or(Ok(false), |former| former.add(writer, db, key, counted, amount, now))
-        });
-        added.transpose().map_err(error_of)?;
-        let element = match counted {
-            Counted::String => &[][..],
-            Counted::Field(name) | Counted::Score(name) => name,
+        effect: &Effect<'e>,
+    ) -> Option<(&'e [u8], Vec<u8>)> {
+        let (key, offset, value) = match *effect {
+            Effect::Append { key, value } => (key, None, value),
+            Effect::SetRange { key, offset, value } => (key, Some(offset as usize), value),
+            _ => return None,
         };
-        Ok(Some(text_of(self.store.db(db).get(key), element).unwrap_or_default()))
-    }
-
-    /// Raises registers of a shared HyperLogLog, which is missing or sound. Returns whether the key has changed.
-    pub(crate) fn raise_between_regions(
-        &mut self,
-        key: &[u8],
-        ranks: &[Rank],
-    ) -> Result<bool, ErrorReply> {
-        let db = self.db;
-        let raised = self.with_global(|global, writer| {
-            let now = writer.now;
-            let is_changed = global.shard.raise(writer, db, key, ranks, now)?;
-            global.count_write(writer.bytes);
-            writer.is_former = true;
-            let former = global.former.as_mut();
-            former
-                .map_or(Ok(false), |former| former.raise(writer, db, key, ranks, now))
-                .map(|it| it || is_changed)
-        });
-        raised.expect("the key is shared").map_err(error_of)
+        let mut text = text_of(self.store.db(db).get(key), &[]).unwrap_or_default();
+        let start = offset.unwrap_or(text.len());
+        text.resize(text.len().max(start + value.len()), 0);
+        text[start..][..value.len()].copy_from_slice(value);
+        Some((key, text))
     }
 
     /// The timeline that stamps the writes of a key. `None`: the key stays in this region.
@@ -337,7 +278,7 @@ impl Keyspace {
         self.timeline_of(key).map(|shard| shard.member().region)
     }
 
-    /// Whether a command or the expiry cycle may remove the key if it is due.
+    /// Whether this region may expire or evict the key. A read-only region would remove keys that the others use.
     #[inline]
     pub(super) fn may_remove(&self, key: &[u8]) -> bool {
         if self.is_key_locked(key) {
@@ -349,19 +290,31 @@ impl Keyspace {
         global.mode == Mode::Writable && !self.only_reads && is_open(shard, key)
     }
 
-    /// Whether eviction may remove the key. A read-only region evicts, too: it has no other way to make room.
-    #[inline]
-    pub(super) fn may_evict(&self, key: &[u8]) -> bool {
-        let (Some(global), Some(shard)) = (&self.global, self.timeline_of(key)) else {
-            return true;
-        };
-        global.mode != Mode::ClockOff && !self.only_reads && is_open(shard, key)
+    pub(crate) fn is_read_only_region(&self) -> bool {
+        self.global().is_some_and(|global| global.mode == Mode::ReadOnly)
     }
 
-    /// Whether the expiry cycle may act on a deadline: no other region can extend it any more.
-    pub(super) fn may_expire(&self, db: u16, key: &[u8], field: Option<&[u8]>, at: UnixMs) -> bool {
+    /// Whether all keys come from other regions, which alone decide about evictions.
+    pub(crate) fn only_follows(&self) -> bool {
+        self.global().is_some_and(|it| it.mode == Mode::ReadOnly && it.shard.filter().0.is_empty())
+    }
+
+    /// Whether a due key or field may be removed without a write to it. See [`Shard::is_deadline_final`].
+    pub(super) fn may_expire(&self, db: u16, key: &[u8], field: Option<&[u8]>) -> bool {
+        let (Some(global), Some(shard)) = (&self.global, self.timeline_of(key)) else {
+            return self.may_remove(key);
+        };
+        let deadline = self.store.db(db).get(key).and_then(|entry| match (field, entry.value()) {
+            (Some(field), Value::Hash(hash)) => hash.deadline(field),
+            _ => entry.expiry(),
+        });
+        let waiting = Waiting {
+            now: global.now(self.times()),
+            read_only: &global.read_only,
+            is_memory_short: global.is_memory_short,
+        };
         self.may_remove(key)
-            && self.timeline_of(key).is_none_or(|shard| shard.is_deadline_final(db, key, field, at))
+            && deadline.is_some_and(|at| shard.is_deadline_final(db, key, field, at, waiting))
     }
 
     /// Why this region does not begin the write now.
@@ -414,7 +367,9 @@ impl Keyspace {
 
     /// The data comes from an image with these stamps.
     pub(crate) fn read_stamps(&mut self, image: Option<&[u8]>) {
-        self.global = image.and_then(|image| Global::restore(&self.store, image)).map(Box::new);
+        self.global = image
+            .and_then(|image| Global::restore(&self.store, &self.transactions.table, image))
+            .map(Box::new);
         if image.is_some() && self.global.is_none() {
             tracing::error!(
                 "the stamps of the global instance do not fit the checkpoint, and are dropped"

@@ -186,8 +186,8 @@ impl Keyspace {
     /// Returns whether the key is due.
     fn expire_if_due(&mut self, db: u16, place: Place, key: &[u8]) -> bool {
         let is_due = self.store.db(db).get_at(place, key).is_some_and(|entry| self.is_due(entry));
-        if is_due && (self.may_clean_up() && self.may_remove(key) || self.removes_due) {
-            self.delete_due(db, key);
+        if is_due && (self.may_clean_up() && self.may_expire(db, key, None) || self.removes_due) {
+            self.expire(db, key);
         }
         is_due
     }

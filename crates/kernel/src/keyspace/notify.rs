@@ -20,7 +20,7 @@ use store::{Entry, Kind, Outcome};
 use wire::effect::{Effect, End};
 use wire::record::Flags;
 
-use super::{Deferred, Keyspace};
+use super::{Applied, Deferred, Keyspace};
 
 /// The classes of `notify-keyspace-events`, each with its letter there. (Events of modules and arrays never happen here.)
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -236,10 +236,10 @@ impl Keyspace {
         event: &'static str,
         key: &[u8],
         effect: &Effect<'_>,
-    ) -> Outcome {
-        let outcome = self.apply_in(self.db, effect, Flags::NONE);
+    ) -> Applied {
+        let outcome = self.write(self.db, effect, Flags::NONE, merge::Cause::Client)?;
         self.notify_hash(self.db, event, key, effect);
-        outcome
+        Ok(outcome)
     }
 
     /// Queues `event` with the fields of the effect, and `del` if the effect removed the last field.
@@ -321,26 +321,32 @@ impl Keyspace {
     /// Removes what is there under a key that the command writes next, or leaves empty, and tells of with
     /// [`Keyspace::notify_stored`]; returns whether there was something. Subscribers hear of the overwriting only.
     /// What nothing follows (`leaves_nothing`) is removed as it is: a key that is due does not expire before.
-    pub(crate) fn make_way(&mut self, key: &[u8], leaves_nothing: bool) -> bool {
-        let was_there = if leaves_nothing {
+    pub(crate) fn make_way(&mut self, key: &[u8], leaves_nothing: bool) -> Applied<bool> {
+        let was_there = if leaves_nothing && !self.is_global() {
             self.store.db(self.db).get(key).is_some()
         } else {
             self.peek_entry(key).is_some()
         };
         self.notices.replaced = self.kind_for_events(self.db, key);
         if was_there {
-            self.apply(Effect::Delete { key });
+            self.apply(Effect::Delete { key })?;
             self.notices.is_overwriting = self.notices.wants(Class::New);
         }
-        was_there
+        Ok(was_there)
     }
 
     /// `None`: no events are wanted.
     #[inline]
-    pub(super) fn merged_events(&self, db: u16, key: &[u8]) -> Option<MergedEvents> {
+    pub(super) fn merged_events(&self, change: &merge::Change<'_>) -> Option<MergedEvents> {
+        let (db, key) = (change.db, change.key);
+        // The clock of the other region may be ahead.
+        let is_due = |at| at <= self.now.max(change.stamp.time());
+        let deadline = || self.store.db(db).get(key).and_then(Entry::expiry);
         (self.notices.wanted.classes != 0).then(|| MergedEvents {
             db,
             key: key.into(),
+            expires_key: change.is_cleanup() && change.clears() && deadline().is_some_and(is_due),
+            expires_fields: change.is_cleanup() && !change.clears(),
             value: None,
             deadline: None,
             fields: self.notices.wanted.names_fields().then(Vec::new),
@@ -348,9 +354,12 @@ impl Keyspace {
     }
 
     pub(super) fn notify_merged(&mut self, events: &MergedEvents) {
-        let MergedEvents { db, ref key, value, deadline, ref fields } = *events;
+        let MergedEvents { db, ref key, value, deadline, ref fields, .. } = *events;
         let last = match self.store.db(db).get(key) {
             Some(_) => deadline,
+            None if events.expires_key => {
+                return self.notify_in(db, Class::Expired, "expired", key);
+            }
             None => value.filter(|(_, event)| *event != "del").map(|_| (Class::Generic, "del")),
         };
         for (class, event) in value.into_iter().chain(last) {
@@ -435,6 +444,9 @@ impl Stored {
 pub(super) struct MergedEvents {
     db: u16,
     key: Box<[u8]>,
+    /// The write is an expiry. Each region announces an expiry, whichever region has removed the value first.
+    expires_key: bool,
+    expires_fields: bool,
     value: Option<(Class, &'static str)>,
     deadline: Option<(Class, &'static str)>,
     /// The changed fields of a hash, each with its event. `None`: no channel names fields.
@@ -443,7 +455,10 @@ pub(super) struct MergedEvents {
 
 impl MergedEvents {
     pub(super) fn add(&mut self, effect: &Effect<'_>, outcome: Outcome) {
-        let event = merged_event(effect, outcome);
+        let event = match effect {
+            Effect::HashDelete { .. } if self.expires_fields => Some((Class::Hash, "hexpired")),
+            _ => merged_event(effect, outcome),
+        };
         if let (Some(fields), Some((_, event))) = (&mut self.fields, event) {
             fields.extend(fields_of(effect).into_iter().map(|field| (event, field.to_vec())));
         }
@@ -560,24 +575,24 @@ mod tests {
     fn a_key_is_new_once() {
         let mut keys = keyspace("KEn");
         let set = Effect::SetString { key: b"k", value: b"v", expiry: Expiry::Clear };
-        keys.apply(set.clone());
-        keys.apply(set.clone());
+        keys.apply(set.clone()).unwrap();
+        keys.apply(set.clone()).unwrap();
         assert_eq!(told(&mut keys), [(0, "new")]);
-        assert!(keys.make_way(b"k", false));
-        keys.apply(set);
+        assert!(keys.make_way(b"k", false).unwrap());
+        keys.apply(set).unwrap();
         assert_eq!(told(&mut keys), [], "it was overwritten");
-        keys.apply(Effect::Move { key: b"k", to_db: 1 });
+        keys.apply(Effect::Move { key: b"k", to_db: 1 }).unwrap();
         assert_eq!(told(&mut keys), [(1, "new")]);
     }
 
     #[test]
     fn the_last_element_takes_the_key_with_it() {
         let mut keys = keyspace("KEA");
-        keys.apply(Effect::SetAdd { key: b"s", members: vec![b"a", b"b"] });
-        keys.apply(Effect::SetRemove { key: b"s", members: vec![b"a"] });
+        keys.apply(Effect::SetAdd { key: b"s", members: vec![b"a", b"b"] }).unwrap();
+        keys.apply(Effect::SetRemove { key: b"s", members: vec![b"a"] }).unwrap();
         keys.notify_removal(Class::Set, "srem", b"s");
         assert_eq!(told(&mut keys), [(0, "srem")]);
-        keys.apply(Effect::SetRemove { key: b"s", members: vec![b"b"] });
+        keys.apply(Effect::SetRemove { key: b"s", members: vec![b"b"] }).unwrap();
         keys.notify_removal(Class::Set, "srem", b"s");
         assert_eq!(told(&mut keys), [(0, "srem"), (0, "del")]);
     }

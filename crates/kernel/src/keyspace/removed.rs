@@ -68,12 +68,12 @@ mod tests {
         let (few, rest) = names.split_at(99);
         let set = |keys: &mut Keyspace, name: &String| {
             let (key, expiry) = (name.as_bytes(), Expiry::Clear);
-            keys.apply(Effect::SetString { key, value: b"v", expiry });
+            keys.apply(Effect::SetString { key, value: b"v", expiry }).unwrap();
         };
         let delete = |keys: &mut Keyspace, names: &[String]| {
             keys.begin_command();
             for name in names {
-                keys.apply(Effect::Delete { key: name.as_bytes() });
+                keys.apply(Effect::Delete { key: name.as_bytes() }).unwrap();
             }
         };
         names.iter().for_each(|name| set(&mut keys, name));
@@ -87,7 +87,7 @@ mod tests {
         set(&mut keys, &names[0]);
         for is_there in [true, false] {
             keys.begin_command();
-            keys.flush(Effect::FlushDb);
+            keys.flush(Effect::FlushDb).unwrap();
             assert_eq!(keys.has_removed_many(), is_there);
             assert_eq!(keys.removed_share(100), is_there.then_some((1, 202)));
         }

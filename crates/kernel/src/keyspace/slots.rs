@@ -18,6 +18,7 @@ use wire::record::Flags;
 
 use super::Keyspace;
 use crate::clock::monotonic_clock;
+use crate::stop::CmdResult;
 
 /// A flush deletes so many keys one by one, at most, to leave others alone: some ten milliseconds.
 const SINGLE_DELETES_MAX: usize = 50_000;
@@ -171,26 +172,29 @@ impl Keyspace {
     }
 
     /// FLUSHDB and FLUSHALL.
-    pub(crate) fn flush(&mut self, effect: Effect<'_>) {
+    pub(crate) fn flush(&mut self, effect: Effect<'_>) -> CmdResult {
+        self.check_flush()?;
         let is_all = matches!(effect, Effect::FlushAll);
         let dbs = if is_all { 0..self.databases() } else { self.db..self.db + 1 };
         let Some(taking) = self.taking.as_deref() else {
-            self.apply(effect);
-            return self.note_whole_change(WholeChange::Flushed);
+            self.apply(effect)?;
+            self.note_whole_change(WholeChange::Flushed);
+            return Ok(());
         };
         let others: usize = dbs.clone().map(|db| self.store.db(db).len_in(&taking.others)).sum();
         let is_sparing = !taking.is_fenced && others <= SINGLE_DELETES_MAX;
         if is_sparing {
-            self.flush_others(dbs, &effect);
+            self.flush_others(dbs, &effect)?;
         } else {
-            self.apply(effect);
+            self.apply(effect)?;
         }
         let change = if is_sparing { WholeChange::Spared } else { WholeChange::Flushed };
         self.note_whole_change(change);
+        Ok(())
     }
 
     /// Deletes all keys but those that are being copied, and tells clients what a flush tells them.
-    fn flush_others(&mut self, dbs: Range<u16>, effect: &Effect<'_>) {
+    fn flush_others(&mut self, dbs: Range<u16>, effect: &Effect<'_>) -> CmdResult {
         if self.interest.has_watched() {
             self.note_before(self.db, effect);
         }
@@ -198,18 +202,20 @@ impl Keyspace {
             let others = self.taking.iter().flat_map(|it| self.store.db(db).iter_in(&it.others));
             let keys: Vec<Box<[u8]>> = others.map(|entry| entry.key().into()).collect();
             for key in &keys {
-                self.put_down(db, &Effect::Delete { key }, Flags::NONE);
+                self.apply_unheard(db, &Effect::Delete { key })?;
             }
         }
         self.removed.note_emptied();
         self.interest.set_by_client(true);
         self.note_after(self.db, effect);
+        Ok(())
     }
 
     /// SWAPDB.
-    pub(crate) fn swap_databases(&mut self, a: u16, b: u16) {
-        self.apply(Effect::SwapDb { a, b });
+    pub(crate) fn swap_databases(&mut self, a: u16, b: u16) -> CmdResult {
+        self.apply(Effect::SwapDb { a, b })?;
         self.note_whole_change(WholeChange::Swapped(a, b));
+        Ok(())
     }
 
     fn note_whole_change(&mut self, change: WholeChange) {
@@ -232,7 +238,7 @@ mod tests {
         let store = Store::new(2, Graveyard::immediate(), Rng::new(1));
         let mut keys = Keyspace::new(store, Rng::new(2));
         for key in [b"bar".as_slice(), b"hello", b"foo"] {
-            keys.apply(Effect::SetString { key, value: b"v", expiry: Expiry::Clear });
+            keys.apply(Effect::SetString { key, value: b"v", expiry: Expiry::Clear }).unwrap();
         }
         keys.serve_slots(Some("0-8191".parse().unwrap()));
         keys
@@ -261,9 +267,9 @@ mod tests {
     fn deadlines_of_unseen_keys_are_not_counted() {
         let mut keys = keyspace();
         let expiry = Expiry::At(base::UnixMs(u64::MAX / 4));
-        keys.apply(Effect::SetString { key: b"bar", value: b"v", expiry });
+        keys.apply(Effect::SetString { key: b"bar", value: b"v", expiry }).unwrap();
         assert_eq!(keys.count_volatile_seen(0), 1);
-        keys.apply(Effect::SetString { key: b"foo", value: b"v", expiry });
+        keys.apply(Effect::SetString { key: b"foo", value: b"v", expiry }).unwrap();
         keys.serve_slots(Some("0-1000".parse().unwrap()));
         assert_eq!(keys.count_volatile_seen(0), 0);
         keys.serve_slots(Some("5000-16383".parse().unwrap()));
@@ -274,7 +280,7 @@ mod tests {
     fn a_flush_leaves_alone_what_is_being_copied() {
         let mut keys = keyspace();
         taking(&mut keys, false);
-        keys.flush(Effect::FlushAll);
+        keys.flush(Effect::FlushAll).unwrap();
         assert_eq!((keys.count_seen(0), keys.store().db(0).len()), (0, 1));
         let changes = &keys.taking.as_ref().expect("set above").changes;
         assert_eq!(changes, &[WholeChange::Spared]);
@@ -284,9 +290,9 @@ mod tests {
     fn behind_the_fence_a_flush_is_for_all_slots() {
         let mut keys = keyspace();
         taking(&mut keys, true);
-        keys.flush(Effect::FlushDb);
+        keys.flush(Effect::FlushDb).unwrap();
         assert!(keys.store().is_empty());
-        keys.swap_databases(0, 1);
+        keys.swap_databases(0, 1).unwrap();
         let changes = &keys.taking.as_ref().expect("set above").changes;
         assert_eq!(changes, &[WholeChange::Flushed, WholeChange::Swapped(0, 1)]);
     }

@@ -73,7 +73,7 @@ mod tests {
         let mut keys = Keyspace::new(store, Rng::new(2));
         for number in 0..3000u32 {
             keys.select(u16::from(number % 3 == 0));
-            keys.apply(Effect::IncrBy { key: &number.to_le_bytes(), delta: 1 });
+            keys.apply(Effect::IncrBy { key: &number.to_le_bytes(), delta: 1 }).unwrap();
         }
         let slots: SlotSet = "0-8191".parse().unwrap();
         let others = keys.store().len() - keys.count_in(&slots);
@@ -81,7 +81,7 @@ mod tests {
         let mut steps = 0;
         // Each step takes at least one look at the clock, so it may do nothing.
         while !removal.step(&mut keys, &slots, awake_clock().plus_ms(1)) {
-            keys.swap_databases(0, 2);
+            keys.swap_databases(0, 2).unwrap();
             removal.follow_swap(0, 2);
             steps += 1;
         }

@@ -582,7 +582,7 @@ mod tests {
             if !is_here_first {
                 apply(&mut take, &mut keys, &there);
             }
-            keys.swap_databases(0, 1);
+            keys.swap_databases(0, 1).unwrap();
             take.hear(&[WholeChange::Swapped(0, 1)], now);
             if is_here_first {
                 assert_eq!(take.op(now, |_| true), 0, "the other shard is still to do it");

@@ -41,7 +41,7 @@ fn live(path: &Path, disk: &Arc<FaultyDisk>) -> Vec<usize> {
     keys.attach_log(log);
     for number in 0..KEYS {
         let (key, expiry) = (number.to_string(), Expiry::Clear);
-        keys.apply(Effect::SetString { key: key.as_bytes(), value: b"value", expiry });
+        keys.apply(Effect::SetString { key: key.as_bytes(), value: b"value", expiry }).unwrap();
     }
     keys.commit();
     assert!(handle.wait_durable(u64::from(KEYS)));

@@ -112,12 +112,12 @@ fn large_keys_are_found_by_themselves_and_leave_the_lists_with_their_data() {
     let (mut top, mut keys) = (TopKeys::default(), keyspace());
     let mut set = |key: &str, value: &[u8]| {
         let (key, expiry) = (key.as_bytes(), Expiry::Clear);
-        keys.apply(Effect::SetString { key, value, expiry });
+        keys.apply(Effect::SetString { key, value, expiry }).unwrap();
     };
     (0..20_000).for_each(|number| set(&format!("key:{number}"), b"value"));
     set("large", "v".repeat(200_000).as_bytes());
     let values = vec![b"value".as_slice(); 5_000];
-    keys.apply(Effect::ListPush { key: b"long", end: End::Tail, values });
+    keys.apply(Effect::ListPush { key: b"long", end: End::Tail, values }).unwrap();
 
     let first =
         |told: &[message::BigKey]| told.first().map(|told| told.key.clone()).unwrap_or_default();
@@ -131,12 +131,12 @@ fn large_keys_are_found_by_themselves_and_leave_the_lists_with_their_data() {
     let usage = keys.store().db(0).memory_usage(b"long", 5);
     assert_eq!((told.elements, Some(told.memory_bytes as usize)), (5_000, usage));
 
-    keys.apply(Effect::Delete { key: b"large" });
+    keys.apply(Effect::Delete { key: b"large" }).unwrap();
     assert_eq!(first(&top.report(&keys).big.by_memory), "long");
     // What a command writes to is measured at once.
     let value = "v".repeat(100_000);
     let (key, value, expiry) = (b"new", value.as_bytes(), Expiry::Clear);
-    keys.apply(Effect::SetString { key, value, expiry });
+    keys.apply(Effect::SetString { key, value, expiry }).unwrap();
     run(&mut top, &keys, &["SET", "new", "value"], 5);
     assert_eq!(first(&top.report(&keys).big.by_memory), "new");
 }

@@ -153,7 +153,9 @@ impl ExecutionContext<'_> {
         let Some((db, outcome)) = self.node.front.migrations.take_outcome(token) else { return };
         self.keys.begin_command();
         self.keys.select(db);
-        outcome.apply(self.keys);
+        if let Err(refusal) = outcome.apply(self.keys) {
+            tracing::warn!(%refusal, "MIGRATE has copied keys that also stay here");
+        }
         self.keys.end_command();
         self.tell_news(Current::nobody());
     }

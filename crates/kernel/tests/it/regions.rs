@@ -1,5 +1,9 @@
 //! Two masters of a global instance in this process. The test plays their config servers and channels.
 
+mod transactions;
+
+mod deadlines;
+
 use std::ops::ControlFlow;
 
 use binlog::Survey;
@@ -59,7 +63,8 @@ impl Region {
         let (mut agent, link) = (node.agent(), node.agent().into_link());
         let client = agent.make_master(1, free_endpoint(), LONG_MS);
         let (keys, mode, peers) = (Vec::new(), WriteMode::Writable, vec![admitted(peer)]);
-        let order = NodeOrder { version: 0, member, origin, keys, mode, peers };
+        let order =
+            NodeOrder { version: 0, member, origin, keys, mode, peers, read_only: Vec::new() };
         let mut region = Region { client, agent, link, node, order, _dir: dir };
         region.reorder(|_| {});
         region
@@ -233,24 +238,10 @@ fn a_full_region_holds_the_copy_of_its_join() {
 }
 
 #[test]
-fn a_read_only_region_evicts_and_the_regions_stay_equal() {
-    let (mut a, mut b) = pair();
-    b.reorder(|order| order.mode = WriteMode::ReadOnly);
-    a.say("SET kept v; SET evicted v EX 1000");
-    exchange(&mut a, &mut b);
-    b.limit(1, "volatile-lru");
-    until("the eviction", || b.say("DBSIZE") == "1");
-    exchange(&mut a, &mut b);
-    assert_eq!([a.say("EXISTS kept; DBSIZE"), b.say("EXISTS kept; DBSIZE")], ["1 1", "1 1"]);
-}
-
-#[test]
 fn keys_that_an_absent_region_cannot_know_are_freed_when_they_expire() {
     let (mut a, mut b) = pair();
     a.say("SET known v EX 1000");
     exchange(&mut a, &mut b);
-    a.say("PEXPIRE known 1");
-    until("the deadline", || a.say("EXISTS known") == "0");
     b.say("PERSIST known");
     // To A, B has now been silent for more than the grace time.
     assert_eq!(a.say(&format!("DEBUG POLLUX-CLOCK {}", merge::AWAY_GRACE_MS + 60_000)), "OK");
@@ -421,4 +412,15 @@ fn writes_from_another_region_publish_keyspace_events() {
     for event in ["set", "set", "set", "expire", "del", "hset", "hdel", "del", "xadd", "sadd"] {
         assert_eq!(flat(&b.client.hear()), format!("message __keyspace@0__:k {event}"));
     }
+}
+
+#[test]
+fn a_refused_write_changes_nothing_and_large_values_are_still_built() {
+    let (mut a, mut b) = pair();
+    let offset = merge::RESENT_BYTES_MAX + 1;
+    assert!(a.say(&format!("SETRANGE large {offset} x")).contains("smaller keys"));
+    assert!(a.say("SWAPDB 0 1").starts_with("ERR SWAPDB"));
+    assert_eq!(a.say(&format!("DBSIZE; BITFIELD large SET u8 #{offset} 7; MOVE large 1")), "0 0 1");
+    exchange(&mut a, &mut b);
+    assert_eq!(b.say(&format!("DBSIZE; SELECT 1; BITFIELD large GET u8 #{offset}")), "0 OK 7");
 }

@@ -117,7 +117,11 @@ impl Step {
         let Some(new) = field.fit(target, self.overflow) else { return Ok(None) };
         if new != old {
             let value = super::with_bytes(keys, key, |bytes| field.written(bytes, new))?;
-            keys.apply(Effect::SetRange { key, offset: field.first_byte() as u64, value: &value });
+            keys.apply_part(&Effect::SetRange {
+                key,
+                offset: field.first_byte() as u64,
+                value: &value,
+            })?;
         }
         Ok(Some(if returns_old { old } else { new }))
     }
@@ -148,7 +152,11 @@ fn run(cx: &mut NodeContext<'_>, key: &[u8], steps: &[Step]) -> CmdResult {
     if let Some(end) = end
         && super::length(cx.command.keys, key)? < end
     {
-        cx.command.keys.apply(Effect::SetRange { key, offset: end as u64 - 1, value: &[0] });
+        cx.command.keys.apply_part(&Effect::SetRange {
+            key,
+            offset: end as u64 - 1,
+            value: &[0],
+        })?;
     }
     // Room alone is no change that Redis tells of.
     let has_grown = end.is_some_and(|end| length_before < end);

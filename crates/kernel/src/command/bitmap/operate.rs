@@ -111,11 +111,11 @@ pub(super) fn bitop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let result = cx.keys.temporary(result);
     let key = args.key(2);
     cx.keys.check_room([result.len()].into_iter())?;
-    let was_there = cx.keys.make_way(key, result.is_empty());
+    let was_there = cx.keys.make_way(key, result.is_empty())?;
     // What is made by SetRange is a string with room to grow, as SETBIT likes it.
     for (number, value) in result.chunks(BYTES_PER_EFFECT).enumerate() {
         let offset = (number * BYTES_PER_EFFECT) as u64;
-        cx.keys.apply(Effect::SetRange { key, offset, value });
+        cx.keys.apply_part(&Effect::SetRange { key, offset, value })?;
     }
     let stored = Stored::of(result.is_empty(), was_there);
     cx.keys.notify_stored(Class::String, "set", key, stored);

@@ -24,16 +24,13 @@ pub(super) fn hsetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     let is_allowed = key_exists.is_none_or(|wanted| hash.is_some() == wanted)
         && fields_exist.is_none_or(|wanted| old().all(|it| it.is_some() == wanted));
     if is_allowed {
-        // In a global instance a deadline may still be on its way from another region.
-        let may_have_deadline = old().any(|it| it.flatten().is_some()) || cx.keys.is_global();
-        let keeps = expiry == Expiry::Keep && may_have_deadline;
-        let effect = match keeps {
-            true => Effect::HashSetAndKeep { key, pairs },
+        let effect = match expiry == Expiry::Keep {
+            true => cx.keys.keeping_deadlines(key, pairs),
             false => Effect::HashSet { key, pairs },
         };
-        cx.keys.apply_to_hash("hset", key, &effect);
+        cx.keys.apply_to_hash("hset", key, &effect)?;
         if let Expiry::At(deadline) = expiry {
-            expire_at(cx.keys, key, fields, deadline);
+            expire_at(cx.keys, key, fields, deadline)?;
         }
     }
     cx.reply.integer(i64::from(is_allowed));
@@ -51,10 +48,10 @@ pub(super) fn hgetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     let mut found = reply_values(&mut cx.reply, hash, fields, deletes);
     match expiry {
         Expiry::Keep => {}
-        Expiry::At(deadline) => expire_at(cx.keys, key, found, deadline),
+        Expiry::At(deadline) => expire_at(cx.keys, key, found, deadline)?,
         Expiry::Clear => {
             found.retain(|field| hash.and_then(|hash| hash.deadline(field)?).is_some());
-            persist(cx.keys, key, found);
+            persist(cx.keys, key, found)?;
         }
     }
     Ok(())
@@ -67,7 +64,7 @@ pub(super) fn hgetdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult
     cx.keys.settle_fields(key, fields.iter().copied());
     let fields = reply_values(&mut cx.reply, cx.keys.peek_hash(key)?, fields, true);
     if !fields.is_empty() {
-        cx.keys.apply_to_hash("hdel", key, &Effect::HashDelete { key, fields });
+        cx.keys.apply_to_hash("hdel", key, &Effect::HashDelete { key, fields })?;
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use super::options;
 use crate::clock::Times;
 use crate::command::expiry::Unit;
 use crate::command::{Args, CmdResult, CommandContext};
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Applied, Keyspace};
 
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
@@ -68,19 +68,25 @@ fn expire(cx: &mut CommandContext<'_>, args: &Args<'_>, unit: Unit, name: &str) 
             }
         });
     }
-    expire_at(cx.keys, key, planned, deadline);
+    expire_at(cx.keys, key, planned, deadline)?;
     reply_all(cx, &replies);
     Ok(())
 }
 
 /// Gives fields that exist a deadline, or deletes them if that has passed.
-pub(super) fn expire_at(keys: &mut Keyspace, key: &[u8], fields: Vec<&[u8]>, deadline: UnixMs) {
+pub(super) fn expire_at(
+    keys: &mut Keyspace,
+    key: &[u8],
+    fields: Vec<&[u8]>,
+    deadline: UnixMs,
+) -> Applied<()> {
     if !fields.is_empty() && keys.is_past(deadline) {
-        keys.delete_fields(keys.db(), key, fields, "hdel");
+        keys.expire_fields_now(key, fields)?;
     } else if !fields.is_empty() {
         let fields = fields.into_iter().map(|field| (deadline, field)).collect();
-        keys.apply_to_hash("hexpire", key, &Effect::HashExpire { key, fields });
+        keys.apply_to_hash("hexpire", key, &Effect::HashExpire { key, fields })?;
     }
+    Ok(())
 }
 
 fn reply_all(cx: &mut CommandContext<'_>, replies: &[i64]) {
@@ -150,14 +156,15 @@ pub(super) fn hpersist(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResul
         }
     });
     let replies: Vec<i64> = replies.collect();
-    persist(cx.keys, key, planned);
+    persist(cx.keys, key, planned)?;
     reply_all(cx, &replies);
     Ok(())
 }
 
 /// Takes the deadline off fields that have a deadline.
-pub(super) fn persist(keys: &mut Keyspace, key: &[u8], fields: Vec<&[u8]>) {
+pub(super) fn persist(keys: &mut Keyspace, key: &[u8], fields: Vec<&[u8]>) -> Applied<()> {
     if !fields.is_empty() {
-        keys.apply_to_hash("hpersist", key, &Effect::HashPersist { key, fields });
+        keys.apply_to_hash("hpersist", key, &Effect::HashPersist { key, fields })?;
     }
+    Ok(())
 }

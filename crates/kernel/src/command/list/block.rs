@@ -44,7 +44,7 @@ fn pop(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdResult {
         cx.reply.array(2);
         cx.reply.bulk(key);
         element_or_null(&mut cx.reply, outermost(list, end).next());
-        take(cx, key, end, 1);
+        take(cx, key, end, 1)?;
         return Ok(());
     }
     wait(keys(), deadline, TimeoutReply::NullArray)

@@ -45,11 +45,11 @@ impl<'a> Move<'a> {
         let phrase = cx.keys.stream().phrase();
         if self.source == self.target && list.len() == 1 {
             // Pop and push would remove the key in between, and its expiry with it.
-            cx.keys.apply(Effect::ListSet { key: self.source, index: 0, value });
+            cx.keys.apply(Effect::ListSet { key: self.source, index: 0, value })?;
         } else {
-            cx.keys.apply(Effect::ListPop { key: self.source, end: self.from, count: 1 });
+            cx.keys.apply(Effect::ListPop { key: self.source, end: self.from, count: 1 })?;
             let values = vec![value];
-            cx.keys.apply(Effect::ListPush { key: self.target, end: self.to, values });
+            cx.keys.apply(Effect::ListPush { key: self.target, end: self.to, values })?;
         }
         self.tell(cx, phrase);
         // Redis pushes first, so it tells of that first.

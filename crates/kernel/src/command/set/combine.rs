@@ -10,7 +10,7 @@ use crate::command::bounds::{self, CountedKeysErrors};
 use crate::command::copies::Copies;
 use crate::command::element::element;
 use crate::command::{Args, CmdResult, CommandContext, Stop};
-use crate::keyspace::{Class, Keyspace, Stored, in_parts};
+use crate::keyspace::{Class, Keyspace, Stored, try_in_parts};
 
 /// How sets become one.
 #[derive(Clone, Copy)]
@@ -70,14 +70,12 @@ fn reply(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine) -> CmdR
 fn store(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine) -> CmdResult {
     let (target, members) = (args.key(1), copy_result(cx.keys, &args.from(2), combine)?);
     cx.keys.check_room(members.members().map(<[u8]>::len))?;
-    let was_there = cx.keys.make_way(target, members.is_empty());
-    in_parts(
+    let was_there = cx.keys.make_way(target, members.is_empty())?;
+    try_in_parts(
         members.members(),
         |member| member.len(),
-        |part| {
-            cx.keys.apply(Effect::SetAdd { key: target, members: part.to_vec() });
-        },
-    );
+        |part| cx.keys.apply(Effect::SetAdd { key: target, members: part.to_vec() }),
+    )?;
     let event = match combine {
         Combine::Union => "sunionstore",
         Combine::Intersection => "sinterstore",

@@ -256,8 +256,8 @@ pub(super) fn xadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
             "ERR The stream has exhausted the last possible ID, unable to add more items",
         );
     }
-    let id = wanted.choose(last, now.0).and_then(|id| match (wanted, cx.keys.region_of(key)) {
-        (Wanted::Auto | Wanted::AutoSequence(_), Some(region)) => merge::own_stream_id(region, id),
+    let id = wanted.choose(last, now.0).and_then(|id| match wanted {
+        Wanted::Auto | Wanted::AutoSequence(_) => cx.keys.own_stream_id(key, id),
         _ => Some(id),
     });
     let Some(id) = id else {
@@ -269,12 +269,12 @@ pub(super) fn xadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         return error("ERR Elements are too large to be stored");
     }
     let phrase = cx.keys.stream().phrase();
-    cx.keys.apply(Effect::StreamAdd { key, id, pairs });
+    cx.keys.apply(Effect::StreamAdd { key, id, pairs })?;
     if has_producers {
-        producers::forget_expired(cx.keys, key);
+        producers::forget_expired(cx.keys, key)?;
     }
     if let Some(message) = message {
-        message.remember(cx.keys, key, id);
+        message.remember(cx.keys, key, id)?;
     }
     cx.keys.notify(Class::Stream, "xadd", key);
     put_id(&mut cx.reply, id);

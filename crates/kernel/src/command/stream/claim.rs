@@ -15,7 +15,7 @@ use super::pending::{idle_ms, no_group};
 use super::{ids, put_counted, put_entry, put_header, put_id};
 use crate::clock::Times;
 use crate::command::{Args, CmdResult, CommandContext, Stop, bounds};
-use crate::keyspace::{Class, Keyspace, in_parts};
+use crate::keyspace::{Applied, Class, Keyspace, try_in_parts};
 
 /// Entries that XAUTOCLAIM claims at most, unless COUNT says otherwise.
 const AUTO_COUNT_DEFAULT: usize = 100;
@@ -36,12 +36,13 @@ pub(super) fn give(
     keys: &mut Keyspace,
     [key, group, consumer]: [&[u8]; 3],
     claims: impl Iterator<Item = Claim>,
-) {
-    in_parts(
+) -> Applied<()> {
+    try_in_parts(
         claims,
         |_| size_of::<Claim>(),
-        |part| _ = keys.apply(Effect::StreamClaim { key, group, consumer, claims: part.to_vec() }),
-    );
+        |part| keys.apply(Effect::StreamClaim { key, group, consumer, claims: part.to_vec() }),
+    )?;
+    Ok(())
 }
 
 /// Arguments of both commands.
@@ -143,15 +144,15 @@ impl<'a> Claimer<'a> {
             let before = known.and_then(|consumer| consumer.active);
             let active = if so_far.claims.is_empty() { before } else { Some(now) };
             let outcome =
-                keys.apply(Effect::StreamSetConsumer { key, group, consumer, seen: now, active });
+                keys.apply(Effect::StreamSetConsumer { key, group, consumer, seen: now, active })?;
             if outcome.0 == 1 {
                 keys.notify(Class::Stream, "xgroup-createconsumer", key);
             }
         }
-        give(keys, [key, group, consumer], so_far.claims.values().copied());
+        give(keys, [key, group, consumer], so_far.claims.values().copied())?;
         if !so_far.dropped.is_empty() {
             let ids = so_far.dropped.iter().copied().collect();
-            keys.apply(Effect::StreamAck { key, group, ids });
+            keys.apply(Effect::StreamAck { key, group, ids })?;
         }
         let entries = so_far.claims.len() + so_far.dropped.len();
         keys.discard(so_far, entries);
@@ -173,7 +174,7 @@ pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     let (_, found) = claimer.look(cx.keys)?;
     if last_id > found.last_id {
         let entries_read = found.entries_read;
-        cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read });
+        cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read })?;
     }
     let found = claimer.look(cx.keys)?;
     let mut so_far = Claimed::default();

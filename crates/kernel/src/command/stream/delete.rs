@@ -11,7 +11,7 @@ use wire::stream::StreamId;
 
 use super::ids;
 use crate::command::{Args, CmdResult, CommandContext, Stop, bounds};
-use crate::keyspace::{Class, Keyspace, in_parts};
+use crate::keyspace::{Applied, Class, Keyspace, try_in_parts};
 
 /// The replies of XDELEX and XACKDEL for one ID.
 const NOT_FOUND: i64 = -1;
@@ -93,7 +93,7 @@ fn delete_listed(cx: &mut CommandContext<'_>, args: &Args<'_>, group: Option<&[u
     if references == References::Delete {
         acknowledge_everywhere(cx.keys, key, &Vec::from_iter(met))?;
     } else if let Some(group) = group {
-        acknowledge(cx.keys, key, group, met);
+        acknowledge(cx.keys, key, group, met)?;
     }
     delete(cx.keys, key, deleted).map(|_| ())
 }
@@ -136,7 +136,7 @@ fn delete(keys: &mut Keyspace, key: &[u8], mut ids: Vec<StreamId>) -> Result<i64
     if ids.is_empty() {
         return Ok(0);
     }
-    let deleted = keys.apply(Effect::StreamDelete { key, ids });
+    let deleted = keys.apply(Effect::StreamDelete { key, ids })?;
     keys.notify(Class::Stream, "xdel", key);
     Ok(deleted.0)
 }
@@ -146,12 +146,13 @@ pub(super) fn acknowledge(
     key: &[u8],
     group: &[u8],
     ids: impl IntoIterator<Item = StreamId>,
-) {
-    in_parts(
+) -> Applied<()> {
+    try_in_parts(
         ids.into_iter(),
         |_| size_of::<StreamId>(),
-        |ids| _ = keys.apply(Effect::StreamAck { key, group, ids: ids.to_vec() }),
-    );
+        |ids| keys.apply(Effect::StreamAck { key, group, ids: ids.to_vec() }),
+    )?;
+    Ok(())
 }
 
 /// `ids` are in order. A group costs the number of IDs or of its pending entries, whichever is lower.
@@ -170,7 +171,9 @@ fn acknowledge_everywhere(keys: &mut Keyspace, key: &[u8], ids: &[StreamId]) -> 
     keys.check_room(
         selected.iter().map(|(name, ids)| key.len() + name.len() + size_of_val(&**ids)),
     )?;
-    selected.into_iter().for_each(|(group, ids)| acknowledge(keys, key, &group, ids));
+    for (group, ids) in selected {
+        acknowledge(keys, key, &group, ids)?;
+    }
     Ok(())
 }
 
@@ -201,13 +204,13 @@ pub(super) fn trim(
     };
     let removed = count + scattered.len() as u64;
     if count > 0 {
-        keys.apply(Effect::StreamTrim { key, count });
+        keys.apply(Effect::StreamTrim { key, count })?;
     }
-    in_parts(
+    try_in_parts(
         scattered.into_iter(),
         |_| size_of::<StreamId>(),
-        |ids| _ = keys.apply(Effect::StreamDelete { key, ids: ids.to_vec() }),
-    );
+        |ids| keys.apply(Effect::StreamDelete { key, ids: ids.to_vec() }),
+    )?;
     if removed > 0 {
         keys.notify(Class::Stream, "xtrim", key);
     }

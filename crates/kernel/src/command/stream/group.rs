@@ -99,7 +99,7 @@ pub(super) fn create(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     }
     let (is_new, added) = (stream.is_none(), stream.map_or(0, Stream::entries_added));
     let entries_read = options.entries_read(cx, added);
-    cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read });
+    cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read })?;
     if is_new {
         // A group alone is no change to those who watch the key, but a new stream is.
         let db = cx.keys.db();
@@ -125,11 +125,11 @@ pub(super) fn set_id(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     };
     let added = stream.entries_added();
     let entries_read = options.entries_read(cx, added);
-    cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read });
+    cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read })?;
     let only_counts = last_id == position && entries_read.is_some();
     if cx.keys.is_global() && !only_counts {
         // To clients the waiting entries are undelivered, so the new position decides for them, too.
-        cx.keys.apply(Effect::StreamRemoveConsumer { key, group, consumer: merge::WAITING });
+        cx.keys.apply(Effect::StreamRemoveConsumer { key, group, consumer: merge::WAITING })?;
     }
     cx.keys.notify(Class::Stream, "xgroup-setid", key);
     cx.reply.ok();
@@ -141,7 +141,7 @@ pub(super) fn destroy(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult
     let (key, group) = (args.key(2), args.key(3));
     let is_there = find(cx, key)?.group(group).is_some();
     if is_there {
-        cx.keys.apply(Effect::StreamRemoveGroup { key, group });
+        cx.keys.apply(Effect::StreamRemoveGroup { key, group })?;
         cx.keys.notify(Class::Stream, "xgroup-destroy", key);
     }
     cx.reply.integer(i64::from(is_there));
@@ -154,7 +154,7 @@ pub(super) fn create_consumer(cx: &mut CommandContext<'_>, args: &Args<'_>) -> C
     let is_there = find_group(find(cx, key)?, key, group)?.consumer(consumer).is_some();
     if !is_there {
         let seen = cx.keys.now();
-        cx.keys.apply(Effect::StreamSetConsumer { key, group, consumer, seen, active: None });
+        cx.keys.apply(Effect::StreamSetConsumer { key, group, consumer, seen, active: None })?;
         cx.keys.notify(Class::Stream, "xgroup-createconsumer", key);
     }
     cx.reply.integer(i64::from(!is_there));
@@ -169,7 +169,7 @@ pub(super) fn delete_consumer(cx: &mut CommandContext<'_>, args: &Args<'_>) -> C
         cx.reply.integer(0);
         return Ok(());
     }
-    let pending = cx.keys.apply(Effect::StreamRemoveConsumer { key, group, consumer });
+    let pending = cx.keys.apply(Effect::StreamRemoveConsumer { key, group, consumer })?;
     cx.keys.notify(Class::Stream, "xgroup-delconsumer", key);
     cx.reply.integer(pending.0);
     Ok(())

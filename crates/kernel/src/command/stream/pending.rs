@@ -22,7 +22,7 @@ pub(super) fn xack(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     ids.retain(|id| found.find_pending(*id).is_some());
     let acknowledged = match ids.is_empty() {
         true => 0,
-        false => cx.keys.apply(Effect::StreamAck { key, group, ids }).0,
+        false => cx.keys.apply(Effect::StreamAck { key, group, ids })?.0,
     };
     cx.reply.integer(acknowledged);
     Ok(())

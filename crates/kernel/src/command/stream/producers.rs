@@ -16,7 +16,7 @@ use wire::stream::{Idempotence, StreamId, Window};
 
 use super::ids;
 use crate::command::{Args, CmdResult, CommandContext, Stop};
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Applied, Keyspace};
 
 /// Expired messages that one command forgets.
 const FORGOTTEN_MAX: usize = 256;
@@ -72,7 +72,7 @@ impl<'a> Message<'a> {
         }
         if let Some(mut state) = found.and_then(|_| producers(cx.keys, key)).map(Producers::state) {
             state.duplicates = state.duplicates.wrapping_add(1);
-            change(cx.keys, key, ProducersChange::Set(state));
+            change(cx.keys, key, ProducersChange::Set(state))?;
         }
         Ok(found)
     }
@@ -82,15 +82,16 @@ impl<'a> Message<'a> {
     }
 
     /// The stream exists.
-    pub(super) fn remember(&self, keys: &mut Keyspace, key: &[u8], id: StreamId) {
+    pub(super) fn remember(&self, keys: &mut Keyspace, key: &[u8], id: StreamId) -> Applied<()> {
         if producers(keys, key).is_none() {
-            change(keys, key, ProducersChange::Set(state(keys, None)));
+            change(keys, key, ProducersChange::Set(state(keys, None)))?;
         }
         change(
             keys,
             key,
             ProducersChange::Remember { producer: self.producer, message: &self.name, id },
-        );
+        )?;
+        Ok(())
     }
 }
 
@@ -116,10 +117,11 @@ pub(super) fn state(keys: &Keyspace, producers: Option<&Producers>) -> Idempoten
     producers.map_or(unused, Producers::state)
 }
 
-fn change(keys: &mut Keyspace, key: &[u8], change: ProducersChange<'_>) {
+fn change(keys: &mut Keyspace, key: &[u8], change: ProducersChange<'_>) -> Applied<()> {
     if keys.keeps_producers {
-        keys.apply(Effect::StreamProducers { key, change });
+        keys.apply(Effect::StreamProducers { key, change })?;
     }
+    Ok(())
 }
 
 fn check_available(cx: &CommandContext<'_>) -> CmdResult {
@@ -131,12 +133,13 @@ fn check_available(cx: &CommandContext<'_>) -> CmdResult {
 }
 
 /// Frees the memory of some expired messages.
-pub(super) fn forget_expired(keys: &mut Keyspace, key: &[u8]) {
+pub(super) fn forget_expired(keys: &mut Keyspace, key: &[u8]) -> Applied<()> {
     let now = keys.times().system_now();
     let count = producers(keys, key).map_or(0, |it| it.expired(now, FORGOTTEN_MAX)) as u64;
     if count > 0 {
-        change(keys, key, ProducersChange::Forget { count });
+        change(keys, key, ProducersChange::Forget { count })?;
     }
+    Ok(())
 }
 
 /// `XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]`
@@ -164,7 +167,7 @@ pub(super) fn xcfgset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult
         }
     }
     check_available(cx)?;
-    change(cx.keys, key, ProducersChange::Set(state));
+    change(cx.keys, key, ProducersChange::Set(state))?;
     cx.reply.ok();
     Ok(())
 }
@@ -191,8 +194,8 @@ pub(super) fn xidmprecord(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdRe
             return error("ERR IID already exists for this producer with a different stream ID");
         }
         _ => {
-            forget_expired(cx.keys, key);
-            message.remember(cx.keys, key, id);
+            forget_expired(cx.keys, key)?;
+            message.remember(cx.keys, key, id)?;
         }
     }
     cx.reply.ok();

@@ -21,7 +21,7 @@ use super::delete::acknowledge;
 use super::{ids, put_counted, put_entries, put_entry, put_header, put_id, put_id_and_fields};
 use crate::command::replication::timeout_ms;
 use crate::command::{Args, Awaited, BlockOn, CmdResult, CommandContext, Stop, TimeoutReply};
-use crate::keyspace::{Class, Keyspace, in_parts};
+use crate::keyspace::{Class, Keyspace, try_in_parts};
 
 /// How `>` is written among IDs, as in Redis: nothing is ever behind the largest ID.
 const NEW: StreamId = StreamId::MAX;
@@ -287,7 +287,7 @@ impl Reader<'_> {
             keys.see_consumer(key, group, consumer);
         } else {
             let seen = keys.now();
-            keys.apply(Effect::StreamSetConsumer { key, group, consumer, seen, active: None });
+            keys.apply(Effect::StreamSetConsumer { key, group, consumer, seen, active: None })?;
             keys.notify(Class::Stream, "xgroup-createconsumer", key);
         }
         Ok(())
@@ -337,9 +337,9 @@ impl Reader<'_> {
                 consumer,
                 seen: now,
                 active: Some(now),
-            });
+            })?;
         }
-        give(cx.keys, [key, group, consumer], claims.iter().copied());
+        give(cx.keys, [key, group, consumer], claims.iter().copied())?;
         Ok(claims.len())
     }
 
@@ -371,10 +371,10 @@ impl Reader<'_> {
         if self.is_noack {
             self.meet(cx.keys)?;
             let (last_id, entries_read) = *got.last().expect("an entry is behind the last ID");
-            cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read });
+            cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read })?;
             return Ok(count);
         }
-        in_parts(
+        try_in_parts(
             got.into_iter(),
             |_| size_of::<StreamId>(),
             |part| {
@@ -388,9 +388,9 @@ impl Reader<'_> {
                     last_id,
                     entries_read,
                     ids,
-                });
+                })
             },
-        );
+        )?;
         if is_new {
             cx.keys.notify(Class::Stream, "xgroup-createconsumer", key);
         }
@@ -425,7 +425,7 @@ impl Reader<'_> {
         if self.is_noack {
             done.extend(got.iter().map(|(id, ..)| *id));
         }
-        in_parts(
+        try_in_parts(
             got.into_iter(),
             |_| size_of::<StreamId>(),
             |part| {
@@ -439,10 +439,10 @@ impl Reader<'_> {
                     last_id,
                     entries_read,
                     ids,
-                });
+                })
             },
-        );
-        acknowledge(cx.keys, key, group, done);
+        )?;
+        acknowledge(cx.keys, key, group, done)?;
         Ok(count)
     }
 
@@ -468,7 +468,7 @@ impl Reader<'_> {
         });
         // The same stream may be named many times.
         cx.keys.check_room(claims.iter().map(|_| size_of::<Claim>()))?;
-        give(cx.keys, [key, group, consumer], claims.into_iter());
+        give(cx.keys, [key, group, consumer], claims.into_iter())?;
         Ok(())
     }
 }

@@ -102,10 +102,10 @@ pub(super) fn xnack(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
                 consumer,
                 seen: at,
                 active: None,
-            });
+            })?;
         }
         let claims = counts.into_iter().map(|(id, count)| Claim { id, at, count });
-        give(cx.keys, [key, group, consumer], claims);
+        give(cx.keys, [key, group, consumer], claims)?;
         let db = cx.keys.db();
         cx.keys.interest.arrived(db, key);
     }

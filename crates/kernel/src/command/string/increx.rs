@@ -58,12 +58,12 @@ fn increment<N: Number>(
         // Regions add exactly, so they get the amount without the rounding of this sum.
         new = N::store(cx.keys, key, if bounded.is_ok() { amount } else { applied }, new)?;
         if let Some(at) = deadline {
-            expiry::expire_at(cx.keys, key, at);
+            expiry::expire_at(cx.keys, key, at)?;
         } else if options.persists {
-            expiry::persist(cx.keys, key);
+            expiry::persist(cx.keys, key)?;
         }
     } else if stored.is_some() {
-        delete(cx.keys, key);
+        delete(cx.keys, key)?;
     }
     new.reply(&mut cx.reply);
     applied.reply(&mut cx.reply);
@@ -189,7 +189,7 @@ impl Number for i64 {
     }
 
     fn store(keys: &mut Keyspace, key: &[u8], delta: i64, _: i64) -> Result<i64, Stop> {
-        let new = keys.apply(Effect::IncrBy { key, delta });
+        let new = keys.apply(Effect::IncrBy { key, delta })?;
         keys.notify(Class::String, "incrby", key);
         Ok(new.0)
     }

@@ -111,8 +111,8 @@ impl<'a> Zadd<'a> {
     }
 
     /// Leaves in `members` those that change, with their final scores, in the order of the arguments.
-    /// `is_shared`: an unchanged member stays too, because it must win against an earlier write in another region.
-    fn plan(&mut self, zset: Option<&Zset>, is_shared: bool) -> Result<Plan, Stop> {
+    /// `logs_repeated`: an unchanged member stays too, because it must win against an earlier write in another region.
+    fn plan(&mut self, zset: Option<&Zset>, logs_repeated: bool) -> Result<Plan, Stop> {
         let mut plan = Plan::default();
         // A member may come twice: the second time it meets what the first has made of it.
         let mut planned: BTreeMap<&[u8], f64> = BTreeMap::new();
@@ -134,7 +134,7 @@ impl<'a> Zadd<'a> {
             match old {
                 None => plan.added += 1,
                 Some(old) if old != new => plan.changed += 1,
-                Some(_) if is_shared && !self.is_increment => {}
+                Some(_) if logs_repeated && !self.is_increment => {}
                 Some(_) => continue,
             }
             self.members[kept] = (new, member);
@@ -168,24 +168,13 @@ impl<'a> Zadd<'a> {
     }
 
     fn run(mut self, cx: &mut CommandContext<'_>, key: &[u8]) -> CmdResult {
-        let is_shared = cx.keys.region_of(key).is_some();
-        let increment = self.members.first().copied().filter(|_| self.is_increment && is_shared);
-        let mut plan = self.plan(cx.keys.peek_zset(key)?, is_shared)?;
-        if !self.members.is_empty() {
-            if let Some((by, member)) = increment
-                && cx
-                    .keys
-                    .count_between_regions(
-                        key,
-                        merge::Counted::Score(member),
-                        by.to_string().as_bytes(),
-                    )?
-                    .is_some()
-            {
-                plan.last_score = cx.keys.view_zset(key)?.and_then(|zset| zset.score(member));
-            } else {
-                cx.keys.apply(Effect::ZsetAdd { key, members: self.members });
-            }
+        let logs_repeated = cx.keys.logs_repeated_adds(key);
+        let amount = self.members.first().filter(|_| self.is_increment).map(|(amount, _)| *amount);
+        let mut plan = self.plan(cx.keys.peek_zset(key)?, logs_repeated)?;
+        match amount {
+            _ if self.members.is_empty() => {}
+            Some(amount) => plan.last_score = cx.keys.add_score(key, amount, self.members)?,
+            None => _ = cx.keys.apply(Effect::ZsetAdd { key, members: self.members })?,
         }
         if plan.added + plan.changed > 0 {
             let event = if self.is_increment { "zincr" } else { "zadd" };

@@ -11,7 +11,7 @@ use super::interval::Interval;
 use crate::command::copies::Copies;
 use crate::command::element::{element, pair, pairs, score};
 use crate::command::{Args, CmdResult, CommandContext, Stop, bounds};
-use crate::keyspace::{Class, Stored, in_parts};
+use crate::keyspace::{Class, Stored, try_in_parts};
 
 /// What the edges of a range are.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -211,14 +211,12 @@ pub(in crate::command) fn replace(
     event: &'static str,
 ) -> CmdResult {
     cx.keys.check_room(members.iter().map(|(_, member)| member.len()))?;
-    let was_there = cx.keys.make_way(target, members.is_empty());
-    in_parts(
+    let was_there = cx.keys.make_way(target, members.is_empty())?;
+    try_in_parts(
         members.iter(),
         |(_, member)| member.len(),
-        |part| {
-            cx.keys.apply(Effect::ZsetAdd { key: target, members: part.to_vec() });
-        },
-    );
+        |part| cx.keys.apply(Effect::ZsetAdd { key: target, members: part.to_vec() }),
+    )?;
     let stored = Stored::of(members.is_empty(), was_there);
     cx.keys.notify_stored(Class::Zset, event, target, stored);
     Ok(())
@@ -269,17 +267,15 @@ pub(super) fn remove_ranks(
         return Ok(());
     }
     if ranks.len() == zset.len() {
-        cx.keys.apply(Effect::Delete { key });
+        cx.keys.apply(Effect::Delete { key })?;
     } else {
         members.extend(zset.range(ranks.start, ranks.len()));
         cx.keys.check_room(members.members().map(<[u8]>::len))?;
-        in_parts(
+        try_in_parts(
             members.members(),
             |member| member.len(),
-            |part| {
-                cx.keys.apply(Effect::ZsetRemove { key, members: part.to_vec() });
-            },
-        );
+            |part| cx.keys.apply(Effect::ZsetRemove { key, members: part.to_vec() }),
+        )?;
     }
     cx.keys.notify_removal(Class::Zset, event, key);
     Ok(())

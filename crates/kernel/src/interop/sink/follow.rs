@@ -217,7 +217,9 @@ impl Sink {
         let keys = &mut *around.keys;
         while !keys.is_log_behind() && monotonic_clock().since(begun) < LOAD_SLICE {
             if let Some(unpacked) = replacing.batch.next() {
-                put(keys, &unpacked);
+                if let Err(refusal) = put(keys, &unpacked) {
+                    return self.give_up_image(around, &refusal);
+                }
                 continue;
             }
             keys.commit_if_large();
@@ -233,18 +235,24 @@ impl Sink {
                     }
                     around.env.is_loading = true;
                     for effect in [Effect::FlushAll, Effect::FunctionFlush] {
-                        keys.apply(effect);
+                        if let Err(refusal) = keys.apply(effect) {
+                            return self.give_up_image(around, &refusal);
+                        }
                     }
                 }
                 Some(Item::Effects(batch)) => replacing.batch = batch,
                 Some(Item::End { stream_db }) => return self.complete(around, stream_db),
-                Some(Item::Failed(why)) => {
-                    let _ = std::fs::remove_file(&replacing.image);
-                    around.env.is_loading = false;
-                    return self.retry(&format!("the image cannot be loaded: {why}"));
-                }
+                Some(Item::Failed(why)) => return self.give_up_image(around, &why),
             }
         }
+    }
+
+    fn give_up_image(&mut self, around: &mut Surroundings<'_>, why: &dyn std::fmt::Display) {
+        if let Phase::Replacing(replacing) = &self.phase {
+            let _ = std::fs::remove_file(&replacing.image);
+        }
+        around.env.is_loading = false;
+        self.retry(&format!("the image cannot be loaded: {why}"));
     }
 
     /// The image is in the log. The stream follows.
@@ -326,15 +334,16 @@ impl Sink {
 }
 
 /// An effect of an image. A file of another program may name a key twice: the later one counts.
-fn put(keys: &mut Keyspace, unpacked: &Unpacked<'_>) {
+fn put(keys: &mut Keyspace, unpacked: &Unpacked<'_>) -> crate::keyspace::Applied<()> {
     let Unpacked { db, effect, new_key } = unpacked;
     keys.select(*db);
     if let Some(key) = new_key.filter(|key| keys.store().db(*db).get(key).is_some()) {
-        keys.apply_unheard(&Effect::Delete { key });
+        keys.apply_unheard(*db, &Effect::Delete { key })?;
     }
     if keys.admits(effect) {
-        keys.apply_unheard(effect);
+        keys.apply_unheard(*db, effect)?;
     }
+    Ok(())
 }
 
 /// A master waits for a sign of life while an image is loaded. When the connection is broken, that shows later.

@@ -6,6 +6,7 @@ use std::iter::once;
 use base::{Times, UnixMs};
 use merge::{Host, KeyFilter, LoadError, Member, Mode, Note, Receipt, Shard, Slots, Stamp};
 use store::Store;
+use transactions::Table;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 /// Places in the log that are remembered. Beyond that, every second one is forgotten.
@@ -31,6 +32,12 @@ pub(crate) struct Global {
     pub(crate) receipts: Vec<Receipt>,
     /// Whether clients may write. It is an order, and in no note.
     pub(crate) mode: Mode,
+    /// The other members whose clients do not write, by the same order.
+    pub(crate) read_only: Vec<Member>,
+    /// The expiry cycle has met due values that wait for another region.
+    pub(crate) has_waiting_expiries: bool,
+    /// Due values are being freed in place of an eviction.
+    pub(crate) is_memory_short: bool,
     /// From the newest stable mark on; never empty.
     places: VecDeque<Place>,
     pub(crate) writes: u64,
@@ -46,6 +53,9 @@ impl Global {
             former: None,
             receipts: Vec::new(),
             mode: Mode::Writable,
+            read_only: Vec::new(),
+            has_waiting_expiries: false,
+            is_memory_short: false,
             places,
             writes: 0,
             bytes: 0,
@@ -191,7 +201,7 @@ impl Global {
             .chain(former.into_iter().flatten())
     }
 
-    pub(super) fn restore(store: &Store, mut input: &[u8]) -> Option<Global> {
+    pub(super) fn restore(store: &Store, locks: &Table, mut input: &[u8]) -> Option<Global> {
         let mut places = VecDeque::new();
         for _ in 0..take_u64(&mut input)? {
             let mut number = || take_u64(&mut input);
@@ -202,9 +212,12 @@ impl Global {
                 bytes: number()?,
             });
         }
-        let (shard, receipts) = restore_timeline(store, &mut input)?;
-        let former =
-            if input.is_empty() { None } else { Some(restore_timeline(store, &mut input)?.0) };
+        let (shard, receipts) = restore_timeline(store, locks, &mut input)?;
+        let former = if input.is_empty() {
+            None
+        } else {
+            Some(restore_timeline(store, locks, &mut input)?.0)
+        };
         let Place { writes, bytes, .. } = *places.back()?;
         Some(Global { former, receipts, places, writes, bytes, ..Global::new(shard, 0) })
     }
@@ -225,12 +238,16 @@ fn save_timeline(
     })
 }
 
-fn restore_timeline(store: &Store, input: &mut &[u8]) -> Option<(Shard, Vec<Receipt>)> {
+fn restore_timeline(
+    store: &Store,
+    locks: &Table,
+    input: &mut &[u8],
+) -> Option<(Shard, Vec<Receipt>)> {
     let (begin, receipts) = Global::unpack(take_bytes(input)?)?;
     let Note::Begin { member, patterns, .. } = Note::decode(begin).ok()? else { return None };
     let mut shard = shard_of(member, &patterns);
     while let image @ [_, ..] = take_bytes(input)? {
-        shard.restore(store, image).ok()?;
+        shard.restore_with_locks(store, image, &|key| locks.holder(key).is_some()).ok()?;
     }
     Some((shard, receipts))
 }

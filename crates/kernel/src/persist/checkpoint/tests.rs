@@ -36,7 +36,8 @@ fn fill(keys: &mut Keyspace, count: u32) {
             key: number.to_string().as_bytes(),
             value: b"v",
             expiry: Expiry::Clear,
-        });
+        })
+        .unwrap();
     }
     keys.commit();
 }

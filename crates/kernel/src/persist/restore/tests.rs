@@ -31,7 +31,8 @@ fn set(keys: &mut Keyspace, key: &str, value: &str) {
         key: key.as_bytes(),
         value: value.as_bytes(),
         expiry: Expiry::Clear,
-    });
+    })
+    .unwrap();
 }
 
 /// Writes to the log of `path`, with a checkpoint after each part but the last.

@@ -47,9 +47,9 @@ fn change(keys: &mut Keyspace, random: &mut Random) {
         _ => Effect::ZsetAdd { key, members: vec![(number as f64, word)] },
     };
     if number == 0 {
-        keys.apply(Effect::Delete { key });
+        keys.apply(Effect::Delete { key }).unwrap();
     } else {
-        keys.apply(effect);
+        keys.apply(effect).unwrap();
     }
 }
 
