@@ -5,7 +5,7 @@
 //!   readers     hot keys, from the caches of proxies                   no read is stale
 //!   operator    scale, edition, drain, failover, backup, restore ...   one after the other
 //!   faults      kill, stop, cut, slow line, slow disk, clock ...       one after the other, at the same time
-//!   afterwards  health becomes "well" by itself; every listed backup is restored and compared
+//!   afterwards  health becomes "well" by itself; every listed backup is restored and compared; nothing is left over
 //! ```
 //!
 //! The seed chooses operations and faults. How they interleave is up to the machine, so a seed does not repeat a run exactly.
@@ -340,5 +340,6 @@ fn afterwards(operator: &mut Operator<'_>) -> Result<()> {
     operator.command("health")?;
     operator.compare()?;
     operator.command(&format!("instance verify {INSTANCE}"))?;
-    operations::restore_all(operator)
+    operations::restore_all(operator)?;
+    operator.check_at_rest()
 }

@@ -11,6 +11,7 @@ use std::{fmt, thread};
 use anyhow::{Context as _, Result, bail, ensure};
 use base::SlotSet;
 use serde_json::Value;
+use testkit::at_rest;
 use testkit::client::Client;
 use testkit::cluster::list;
 use testkit::machines::{Machines, NAMES, Terminal};
@@ -46,6 +47,8 @@ pub(super) struct Counts {
     pub(super) comparisons: u64,
     pub(super) replaced_servers: u64,
     pub(super) lost_zones: u64,
+    /// Regions that have left, were removed, or have joined again.
+    pub(super) membership_changes: u64,
     /// Lost zones that had the majority of the config servers.
     pub(super) takeovers: u64,
     /// Acknowledged writes that were lost with a zone, within the time that `zone failover` had announced.
@@ -238,6 +241,14 @@ impl<'s> Operator<'s> {
         contents.retain(|key, _| self.storm.owns(key));
         let wrong = locked(&self.storm.ledger).judge(&contents, window);
         self.accept("the running instance", &wrong)
+    }
+
+    /// After the storm: nothing is left over, and each kind of operation can run again.
+    pub(super) fn check_at_rest(&mut self) -> Result<()> {
+        self.insist(Operator::delete_others)?;
+        at_rest::check_with_operations(&self.terminals, INSTANCE)?;
+        self.storm.log(format_args!("clean at rest"));
+        Ok(())
     }
 
     /// Counts a comparison, which fails if it has found wrong keys.

@@ -1,6 +1,4 @@
 //! The whole life of a second global instance: two regions join, one may be promoted, and they part.
-//!
-//! A region that parts misses the writes of the others, so this cannot be done to the instance of the writers.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -4,11 +4,12 @@
 //!   in each region  a `Storm` with its own writers and ledger, and a writer of the keys that all regions share
 //!   operator        one operation after the other, each in some region; then that region is compared with its ledger
 //!   faults          one after the other, at the same time
-//!   afterwards      every region has the writes of every ledger, exact counters, and equal digests
+//!   afterwards      every region has the writes of every ledger, exact counters, and equal digests; nothing is left over
 //! ```
 
 mod faults;
 mod guest;
+mod members;
 mod operations;
 mod shared;
 
@@ -133,9 +134,10 @@ fn play(
     afterwards(&mut regions, storms, &tally).context("after the storm")?;
     let own: u64 = storms.iter().map(|storm| locked(&storm.ledger).acknowledged).sum();
     let repeated: u64 = regions.iter().map(|region| region.operator.counts.repeated).sum();
+    let changes: u64 = regions.iter().map(|region| region.operator.counts.membership_changes).sum();
     storms[0].log(format_args!(
         "seed {}: {} regions are equal after {own} writes of own keys, {} of shared keys ({} more without a reply), \
-         {faults} faults and {operations} operations ({repeated} steps repeated)",
+         {faults} faults and {operations} operations ({repeated} steps repeated) with {changes} changes of membership",
         options.seed,
         storms.len(),
         tally.acknowledged,
@@ -206,7 +208,7 @@ fn afterwards(regions: &mut [Region<'_>], storms: &[Storm], tally: &Tally) -> Re
         }
         Ok(())
     })?;
-    for region in regions {
+    for region in regions.iter_mut() {
         region.on(|operator| {
             operations::verify(operator)?;
             operator.command(&format!("instance verify {INSTANCE}"))?;
@@ -214,7 +216,7 @@ fn afterwards(regions: &mut [Region<'_>], storms: &[Storm], tally: &Tally) -> Re
             operator.command("health")
         })?;
     }
-    Ok(())
+    regions.iter_mut().try_for_each(|region| region.on(Operator::check_at_rest))
 }
 
 /// Compares a region with the ledgers of all regions, and with the tally of the shared keys.

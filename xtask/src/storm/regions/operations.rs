@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
+use testkit::bank::Bank;
 use testkit::cluster::list;
 
 use self::Run::{Here, InBoth, Towards};
-use super::{GLOBAL, Region, guest};
+use super::{GLOBAL, Region, guest, members};
 use crate::storm::INSTANCE;
 use crate::storm::operations::{backup, failover, parameter};
 use crate::storm::operator::Operator;
@@ -38,6 +39,11 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "pause", what: "channels pause and resume", weight: 2, run: Towards(pause) },
     Operation { name: "throttle", what: "channels are limited for a while", weight: 1, run: Here(throttle) },
     Operation { name: "verify", what: "the regions are compared", weight: 1, run: Here(verify) },
+    Operation { name: "leave", what: "a region leaves and joins again, perhaps read-only until a promotion", weight: 2, run: InBoth(members::leave) },
+    Operation { name: "remove", what: "the same for a region that is removed", weight: 2, run: InBoth(members::remove) },
+    Operation { name: "in-place", what: "a region is restored in place, and catches up", weight: 1, run: InBoth(members::restore_in_place) },
+    Operation { name: "keys", what: "a restore of keys undoes a flush in all regions", weight: 1, run: InBoth(members::undo_flush) },
+    Operation { name: "bank", what: "transfers between shards, with audits", weight: 2, run: InBoth(bank) },
     Operation { name: "guest", what: "a second global instance: join, promote, leave, remove", weight: 1, run: InBoth(guest::run) },
 ];
 
@@ -60,6 +66,36 @@ fn replica(operator: &mut Operator<'_>) -> Result<()> {
     operator.command(&format!("instance scale {INSTANCE} --replicas 2"))?;
     failover(operator)?;
     operator.command(&format!("instance scale {INSTANCE} --replicas 1"))
+}
+
+/// Transactions are atomic in their own region. Another region ends with the same balances.
+fn bank<'s>(region: &mut Region<'s>, partner: &mut Region<'s>) -> Result<()> {
+    let (bank, balances) = region.on(|operator| {
+        let storm = operator.storm;
+        let name = format!("account-{}", operator.random.next_u64());
+        let mut bank = Bank::open(&name, &storm.endpoints);
+        shards(operator)?;
+        failover(operator)?;
+        bank.close();
+        let balances = operator.insist(|_| Ok(bank.balances_at(&storm.endpoints[0])?))?;
+        let (wrong, successes) = (bank.wrong_totals(), bank.successes());
+        ensure!(wrong.is_empty(), "audits have read the totals {wrong:?}");
+        ensure!(balances.iter().sum::<i64>() == 0, "the accounts hold {balances:?}");
+        ensure!(
+            !successes.contains(&0),
+            "a client had no success: {:?}",
+            bank.take_errors().first()
+        );
+        storm.log(format_args!("the bank: {successes:?} transactions"));
+        Ok((bank, balances))
+    })?;
+    partner.on(|operator| {
+        operator.wait(|operator| {
+            let found = bank.balances_at(&operator.storm.endpoints[0])?;
+            ensure!(found == balances, "the accounts hold {found:?}, and not {balances:?}");
+            Ok(())
+        })
+    })
 }
 
 fn pause(operator: &mut Operator<'_>, other: &str) -> Result<()> {

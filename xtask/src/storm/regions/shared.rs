@@ -8,7 +8,7 @@
 //! | contested keys: set, changed and deleted at random | the same in all regions |
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -221,6 +221,7 @@ pub(super) fn write(storm: &Storm, tally: &Mutex<Tally>, seed: u64) {
         };
         while !storm.is_over() {
             thread::sleep(PAUSE);
+            let _writing = storm.writing.read().unwrap_or_else(PoisonError::into_inner);
             if random.between(1, STEPS_PER_JOB) == 1
                 && work(&mut client, tally, seed, &mut random).is_err()
             {
