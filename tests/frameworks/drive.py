@@ -6,7 +6,8 @@ A job increments the field with its number in the hash `runs:<framework>`.
 
 With --cluster, all applications then work at the same time:
 
-- During a scaling, every job must run exactly once, and no application may see an error.
+- During a scaling, and while the instance becomes global and leaves again, every job must run exactly once.
+  No application may see an error.
 - When a master is killed, two jobs may be in flight: the last job is being acknowledged, and the next is submitted.
   These jobs may fail or run twice, as at a single server. Then ten jobs in a row must run.
 """
@@ -153,6 +154,10 @@ def main() -> None:
         if options.cluster:
             # With the default durability, a failover may lose acknowledged jobs.
             pollux("instance", "set", "default", "--durability", "sync")
+            print("a global instance:")
+            work_through(lambda: pollux("global", "create", "jobs", "--instance", "default"), applications, problems_max=0)
+            print("its end:")
+            work_through(lambda: pollux("global", "leave", "jobs"), applications, problems_max=0)
             print("a scaling to 4 shards:")
             work_through(lambda: pollux("instance", "scale", "default", "--shards", "4"), applications, problems_max=0)
             print("a killed master:")

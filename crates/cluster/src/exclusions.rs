@@ -6,6 +6,7 @@
 //! Invariant: an old Raft log replays to the same state. So no refusal between two released features is added or removed here
 //! without a new Raft command.
 
+use api::{Capabilities, Capability, Edition};
 use protocol::parameters::CROSS_SLOT_TRANSACTIONS;
 
 use crate::edition::model::Conversion;
@@ -163,6 +164,16 @@ impl State {
             format!("{} has no effect with {}: {why}", second.name(), first.name())
         })
         .collect()
+    }
+
+    /// Whether `atomic` acts like `no` with these common capabilities. A master of 0.4.0 would commit a part without stamps.
+    pub(crate) fn suspends_transactions(&self, instance: &Instance, common: Capabilities) -> bool {
+        // The first set is committed just after the first global instance has begun, and transactions must not pause for that.
+        !common.is_empty()
+            && !common.has(Capability::GlobalTransactions)
+            && instance.edition == Edition::Cluster
+            && self.uses(instance, Regions)
+            && self.uses(instance, Transactions)
     }
 
     /// The words for a feature that is in the way, and how a user ends that feature.

@@ -4,6 +4,7 @@
 //!   resolved? -> admitted? -> run -> group closed -> ready keys served -> requests carried out
 //! ```
 
+mod region_calls;
 mod regroup;
 mod transactions;
 
@@ -214,6 +215,11 @@ impl ExecutionContext<'_> {
             |name: &[u8]| args.get(1).is_some_and(|order| order.eq_ignore_ascii_case(name));
         if let Some(request) = self.transaction_request(token, args) {
             return self.serve_transaction(token, request);
+        }
+        if is_order(b"GLOBAL")
+            && let Some(after) = self.await_locks_for_region(token, args)
+        {
+            return after;
         }
         if self.is_aside() && is_order(b"PUBLISH") {
             // The client of the script that runs is to hear it, too.

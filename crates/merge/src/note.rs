@@ -161,6 +161,20 @@ pub struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
+    /// The key of each change.
+    pub fn keys(&self) -> impl Iterator<Item = &'a [u8]> {
+        self.writes
+            .iter()
+            .filter_map(|write| if let Note::Change(it) = write { Some(it.key) } else { None })
+    }
+
+    /// The slots of each flush.
+    pub fn flushed_slots(&self) -> impl Iterator<Item = Slots> {
+        self.writes.iter().filter_map(|write| {
+            if let Note::Flush(it) = write { Some(it.slots.clone()) } else { None }
+        })
+    }
+
     pub fn decode(mut bytes: &'a [u8]) -> Result<Batch<'a>, DecodeError> {
         let (mut writes, mut newest) = (Vec::<Note<'a>>::new(), Stamp::ZERO);
         loop {

@@ -86,6 +86,8 @@ capabilities! {
     ProxyHandover = "proxy-handover", [Agent, Node, Proxy];
     /// The parameter `keep-together`, and its effect in the log.
     KeyGroups = "key-groups", [Agent, Node, Proxy];
+    /// Atomic transactions in a global instance: a master stamps their writes at the commit.
+    GlobalTransactions = "global-transactions", [Agent, Node];
     /// The Raft commands for a config server with a new address, and for a machine that claims the name of a host.
     MovingHosts = "moving-hosts", [];
     /// The Raft command for an event that names how to undo a removal of keys in all regions.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use base::{ShardId, Tick};
 
 use crate::message::{Failure, Header, Id, Response, State, Step, Then};
+use crate::table::Part;
 use crate::{Pause, Record, Table};
 
 /// The primary aborts a part after this time without a step, ms.
@@ -27,8 +28,18 @@ pub trait Shard {
     fn log(&mut self, record: &Record);
     /// Applies and logs the undo data of one step.
     fn undo(&mut self, undo: &[u8]);
+    /// A part with redo data commits. `undo`: the undo data of its steps, newest first.
+    fn share(&mut self, undo: &[Vec<u8>], redo: &[u8]);
     /// A part has ended.
     fn ended(&mut self, id: Id, is_committed: bool);
+}
+
+/// The writes of one step, in the encoding of the shard.
+#[derive(Debug, Default)]
+pub struct Written {
+    pub undo: Vec<u8>,
+    /// Empty unless the instance is global.
+    pub redo: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -75,12 +86,19 @@ pub fn finish(
     shard: &mut impl Shard,
     step: Step,
     replies: Result<Vec<Vec<u8>>, Failure>,
-    undo: Vec<u8>,
+    Written { undo, redo }: Written,
     now: Tick,
 ) -> (Response, bool) {
     let Step { header, work, then, .. } = step;
-    if !undo.is_empty() {
+    debug_assert!(
+        shard.table().conflict(&work.locks, Some(header.id)).is_none(),
+        "locks are exclusive"
+    );
+    if !undo.is_empty() || !redo.is_empty() {
         write(shard, Record::Wrote { header, locks: work.locks, undo }, now);
+    }
+    if !redo.is_empty() {
+        write(shard, Record::Unshared { id: header.id, redo }, now);
     }
     let replies = match replies {
         Ok(replies) => replies,
@@ -100,6 +118,8 @@ pub fn finish(
             false
         }
         Then::Commit { writers } => {
+            let part = shard.table().remove(header.id).expect("the step was admitted");
+            commit(shard, part);
             write(shard, Record::Committed { header, writers }, now);
             shard.ended(header.id, true);
             true
@@ -111,13 +131,22 @@ pub fn finish(
 /// Keeps or undoes the writes of a part, and releases its locks.
 pub fn end(shard: &mut impl Shard, id: Id, is_committed: bool) {
     let Some(part) = shard.table().remove(id) else { return };
-    if !is_committed {
-        part.writes.iter().rev().for_each(|(_, undo)| shard.undo(undo));
+    let has_written = !part.writes.is_empty();
+    match is_committed {
+        true => commit(shard, part),
+        false => part.writes.iter().rev().for_each(|(_, undo)| shard.undo(undo)),
     }
-    if !part.writes.is_empty() {
+    if has_written {
         shard.log(&Record::Ended(id));
     }
     shard.ended(id, is_committed);
+}
+
+fn commit(shard: &mut impl Shard, part: Part) {
+    if !part.redo.is_empty() {
+        let undo = Vec::from_iter(part.writes.into_iter().rev().map(|(_, undo)| undo));
+        shard.share(&undo, &part.redo);
+    }
 }
 
 /// A part without a coordinator that this shard may abort without asking.

@@ -21,6 +21,8 @@ pub enum Record {
     Committed { header: Header, writers: Vec<ShardId> },
     /// The shard has ended its parts of these transactions, and will not ask for their decisions.
     Confirmed { shard: ShardId, ids: Vec<Id> },
+    /// Follows `Wrote` in a global instance: the step's writes, which other regions get only after the commit.
+    Unshared { id: Id, redo: Vec<u8> },
 }
 
 /// Which steps wait, so that the open parts come to an end.
@@ -38,6 +40,9 @@ pub(crate) struct Part {
     keys: Vec<Vec<u8>>,
     /// The locks and the undo data of each step that has written.
     pub(crate) writes: Vec<(Locks, Vec<u8>)>,
+    /// The redo data of all steps, in their order.
+    pub(crate) redo: Vec<u8>,
+    began_at: Tick,
     /// The coordinator is connected, and this master has run all steps.
     pub(crate) is_live: bool,
     /// The time of the last step or record.
@@ -96,6 +101,17 @@ impl Table {
         self.has_parts().then(|| self.holder_of_all.or_else(|| self.holders.get(key).copied()))?
     }
 
+    /// A part that has locked any of the selected keys.
+    pub fn holder_of_any(&self, is_selected: impl Fn(&[u8]) -> bool) -> Option<Id> {
+        self.holder_of_all
+            .or_else(|| self.holders.iter().find(|(key, _)| is_selected(key)).map(|(_, id)| *id))
+    }
+
+    /// The time since a part began, ms.
+    pub fn age_ms(&self, id: Id, now: Tick) -> u64 {
+        self.parts.get(&id).map_or(0, |part| now.ms_since(part.began_at))
+    }
+
     /// A part other than `own` that conflicts with these locks.
     pub fn conflict(&self, locks: &Locks, own: Option<Id>) -> Option<Id> {
         let is_other = |id: &Id| Some(*id) != own;
@@ -152,8 +168,15 @@ impl Table {
 
     /// Gives free locks to a part, and creates the part if it is new.
     pub(crate) fn lock(&mut self, header: Header, locks: &Locks, now: Tick) -> &mut Part {
-        let new =
-            Part { header, keys: Vec::new(), writes: Vec::new(), is_live: false, active_at: now };
+        let new = Part {
+            header,
+            keys: Vec::new(),
+            writes: Vec::new(),
+            redo: Vec::new(),
+            began_at: now,
+            is_live: false,
+            active_at: now,
+        };
         let part = self.parts.entry(header.id).or_insert(new);
         part.active_at = now;
         for key in &locks.keys {
@@ -175,6 +198,10 @@ impl Table {
         }
         self.holder_of_all.take_if(|holder| *holder == id);
         self.has_released = true;
+        assert!(
+            self.has_parts() || self.holders.is_empty() && !self.is_all_locked(),
+            "no lock outlives its part"
+        );
         Some(part)
     }
 
@@ -182,6 +209,11 @@ impl Table {
         match record {
             Record::Wrote { header, locks, undo } => {
                 self.lock(header, &locks, now).writes.push((locks, undo));
+            }
+            Record::Unshared { id, redo } => {
+                if let Some(part) = self.parts.get_mut(&id) {
+                    part.redo.extend(redo);
+                }
             }
             Record::Ended(id) => drop(self.remove(id)),
             Record::Committed { header, writers } => {
@@ -204,7 +236,11 @@ impl Table {
     pub fn records(&self) -> impl Iterator<Item = Record> {
         let writes = self.parts.values().flat_map(|part| {
             let writes = part.writes.iter().cloned();
-            writes.map(|(locks, undo)| Record::Wrote { header: part.header, locks, undo })
+            let unshared = (!part.redo.is_empty())
+                .then(|| Record::Unshared { id: part.header.id, redo: part.redo.clone() });
+            writes
+                .map(|(locks, undo)| Record::Wrote { header: part.header, locks, undo })
+                .chain(unshared)
         });
         let decisions = self.decisions.values().cloned();
         writes.chain(decisions.map(|(header, writers)| Record::Committed { header, writers }))

@@ -7,15 +7,36 @@ use api::{Capabilities, Capability, CapabilityStatus, MissingCapabilities, Proce
 use crate::observed::Observed;
 use crate::state::{Command, State};
 
-/// The command that commits the common set, if the set has changed.
-pub(crate) fn step(desired: &State, observed: &Observed) -> Option<Command> {
+/// The commands that commit the common set, if the set has changed.
+pub(crate) fn step(desired: &State, observed: &Observed) -> Vec<Command> {
+    let Some(common) = changed_set(desired, observed) else { return Vec::new() };
+    // Proxies take other parameters only with a new version of the settings.
+    let renewals = desired.instances.values().filter_map(|instance| {
+        let [was_off, is_off] = [desired.capabilities.common, common]
+            .map(|it| desired.suspends_transactions(instance, it));
+        (was_off != is_off).then(|| Command::ChangeSettings {
+            name: instance.name.clone(),
+            version: instance.settings.version,
+            params: [].into(),
+            users: [].into(),
+            what: format!(
+                "atomic transactions over shards are {}",
+                if is_off { "off" } else { "on" }
+            ),
+            by: "a change of version".to_owned(),
+        })
+    });
+    std::iter::once(Command::SetCapabilities { common }).chain(renewals).collect()
+}
+
+fn changed_set(desired: &State, observed: &Observed) -> Option<Capabilities> {
     // While 0.2.0 can still read the whole log, this command is not committed: it would prevent a rollback.
     if desired.capabilities.used.is_empty() || observed.server_capabilities.is_empty() {
         return None;
     }
     let common = status(desired, observed).common;
     let is_due = common != desired.capabilities.common && common.has(Capability::CommonSet);
-    is_due.then_some(Command::SetCapabilities { common })
+    is_due.then_some(common)
 }
 
 /// The name of a process that has reported, and lacks the capability.

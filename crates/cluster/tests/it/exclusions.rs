@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use api::{CopyOptions, CreateGlobal, Edition, Ending, ScaleRequest};
+use api::{Capabilities, Capability, CopyOptions, CreateGlobal, Edition, Ending, ScaleRequest};
 use base::Tick;
 use cluster::exclusions::{Feature, PAIRS, Rule};
 use cluster::global::actions;
@@ -168,4 +168,18 @@ fn the_page_on_combinations_is_current() {
         std::fs::read_to_string(&path).unwrap() == page,
         "docs/combinations.md is out of date: UPDATE=1 rewrites it"
     );
+}
+
+#[test]
+fn a_global_instance_has_atomic_transactions_unless_a_process_is_too_old() {
+    let mut state = instance_with(Feature::Transactions);
+    begin(&mut state, Feature::Regions).unwrap();
+    let old = Capabilities::ALL - Capability::GlobalTransactions;
+    for (common, expect) in [(Capabilities::NONE, true), (old, false), (Capabilities::ALL, true)] {
+        apply(&mut state, Command::SetCapabilities { common }).unwrap();
+        let instance = &state.instances["shop"];
+        for params in [state.params_of_nodes(instance), state.params_of_proxies(instance)] {
+            assert_eq!(params.contains_key("cross-slot-transactions"), expect, "{common}");
+        }
+    }
 }

@@ -29,6 +29,7 @@ impl ExecutionContext<'_> {
         };
         is_wanted
             && step.work.locks.all
+            && !self.keys.is_global()
             && self.node.moves.is_idle()
             && self.node.refusal_of_role(now).is_none()
     }

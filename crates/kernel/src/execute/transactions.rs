@@ -35,7 +35,7 @@ const LOCK_PATIENCE_MS: u64 = 5_000;
 /// A step waits for this long, ms. A coordinator closes its connection after twice that time without a response.
 const STEP_PATIENCE_MS: u64 = 5_000;
 
-const IN_GLOBAL: &str = "CROSSSLOT A global instance has no transactions over several shards";
+const IN_GLOBAL: &str = "CROSSSLOT A global instance has transactions over several shards only when all hosts run 0.5.0 or later";
 const TOO_LARGE: &str = "ERR A transaction over several shards can remove or overwrite at most 64 MiB in each shard. \
                          Nothing was changed";
 const UNKNOWN: &str = "ERR A shard does not know a command of this transaction";
@@ -50,10 +50,7 @@ impl ExecutionContext<'_> {
         handler: &mut Handler,
         args: &Args<'_>,
     ) -> Option<After> {
-        if matches!(handler, Handler::Node(_))
-            && self.keys.transactions.is_atomic
-            && !self.keys.is_global()
-        {
+        if matches!(handler, Handler::Node(_)) && self.keys.transactions.is_atomic {
             let session = self.node.front.clients.get(token)?;
             if session.is_proxied
                 && (runs_script(spec) || queue(spec, session).any(|it| runs_script(it.spec)))
@@ -260,7 +257,7 @@ impl ExecutionContext<'_> {
         let (Some(sharding), locks) = (&self.node.sharding, &step.work.locks) else {
             return Admission::Fail(Failure::Unavailable);
         };
-        if self.keys.is_global() {
+        if self.keys.is_global() && !self.keys.transactions.is_atomic {
             return Admission::Fail(Failure::Refused(IN_GLOBAL.to_owned()));
         }
         let has_keys = locks.keys.iter().all(|key| self.keys.serves(key));
@@ -319,9 +316,9 @@ impl ExecutionContext<'_> {
         if let Some(address) = own_address {
             session.peer = address;
         }
-        let (undo, now) = (self.keys.end_step(id), monotonic_clock());
+        let (written, now) = (self.keys.end_step(id), monotonic_clock());
         let is_final = step.then != Then::Continue;
-        let result = participant::finish(self.keys, step, replies, undo, now);
+        let result = participant::finish(self.keys, step, replies, written, now);
         let op = self.keys.end_command();
         if is_final {
             // `appendfsync` holds for the response.

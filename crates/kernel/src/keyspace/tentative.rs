@@ -26,11 +26,15 @@ use super::Keyspace;
 use super::notify::Notice;
 use crate::clock::monotonic_clock;
 
-/// The most undo data and deferred messages of a trial, or of a transaction at one shard (bytes).
+/// The most undo data, redo data and deferred messages of a trial, or of a transaction at one shard (bytes).
 pub(super) const UNDO_BYTES_MAX: usize = 64 << 20;
 /// Beyond that bound, an effect with at most this much undo data still runs (bytes). A command relies on finding the elements
 /// that it has added.
 const SMALL_UNDO_BYTES: usize = 4 << 10;
+/// The most undo data of an increment or a PFADD in a global instance, besides copies of its key and field (bytes).
+const MERGE_UNDO_BYTES: usize = 1 << 20;
+/// The most effects of such a write.
+const MERGE_EFFECTS: usize = 8;
 /// The memory that a deferred event takes, roughly (bytes).
 const EVENT_BYTES: usize = 256;
 
@@ -62,6 +66,8 @@ pub(super) struct Recording {
     /// The inverse of each effect, and the offset at which each inverse starts.
     undo: Vec<u8>,
     starts: Vec<usize>,
+    /// In a global instance: the writes that get their stamps at the commit.
+    redo: Vec<u8>,
     /// The writes will be undone, so further effects do not matter.
     has_failed: bool,
 }
@@ -130,9 +136,9 @@ impl Keyspace {
         let known = part.and_then(|id| self.transactions.pending.remove(&id));
         let pending = known.unwrap_or(Pending { began: self.now, deferred: Vec::new(), bytes: 0 });
         let now = mem::replace(&mut self.now, pending.began);
-        let (undo, starts) = (Vec::new(), Vec::new());
+        let (undo, starts, redo) = Default::default();
         self.recording =
-            Some(Box::new(Recording { part, pending, now, undo, starts, has_failed: false }));
+            Some(Box::new(Recording { part, pending, now, undo, starts, redo, has_failed: false }));
     }
 
     /// Whether the running step has exceeded [`UNDO_BYTES_MAX`]. Its transaction must abort.
@@ -140,13 +146,13 @@ impl Keyspace {
         self.recording.as_ref().is_some_and(|it| it.pending.bytes > UNDO_BYTES_MAX)
     }
 
-    /// Ends a step, and returns its undo data.
-    pub(crate) fn end_step(&mut self, id: Id) -> Vec<u8> {
+    /// Ends a step, and returns its writes.
+    pub(crate) fn end_step(&mut self, id: Id) -> participant::Written {
         let recording = self.recording.take().expect("a step runs");
         let undo = recording.undo();
         self.now = recording.now;
         self.transactions.pending.insert(id, recording.pending);
-        undo
+        participant::Written { undo, redo: recording.redo }
     }
 
     /// Makes the running trial fail, if there is a trial.
@@ -163,11 +169,15 @@ impl Keyspace {
     /// Ends a trial. Returns `false` if the trial has failed and was undone.
     pub(crate) fn end_trial(&mut self) -> bool {
         let Some(mut recording) = self.recording.take() else { return true };
-        match recording.has_failed {
-            true => participant::Shard::undo(self, &recording.undo()),
-            false => self.transactions.outbox.append(&mut recording.pending.deferred),
+        if recording.has_failed {
+            participant::Shard::undo(self, &recording.undo());
+            return false;
         }
-        !recording.has_failed
+        if !recording.redo.is_empty() {
+            self.redo_with_stamps(&[recording.undo()], &recording.redo);
+        }
+        self.transactions.outbox.append(&mut recording.pending.deferred);
+        true
     }
 
     /// Counts bytes towards the bound. A trial beyond the bound ends, and its script continues without undo data.
@@ -221,7 +231,10 @@ impl Keyspace {
         });
         let bytes = recording.undo.len() - start;
         let is_applied = bytes <= room || recording.part.is_none();
-        match is_applied {
+        // A trial that reaches its bound ends before this effect.
+        let ends_trial =
+            recording.part.is_none() && recording.pending.bytes + bytes > UNDO_BYTES_MAX;
+        match is_applied && !ends_trial {
             true => recording.starts.push(start),
             false => recording.undo.truncate(start),
         }
@@ -230,12 +243,48 @@ impl Keyspace {
         is_applied
     }
 
+    /// [`Keyspace::record_undo`] for a global instance.
+    pub(super) fn record_shared(&mut self, db: u16, effect: &Effect<'_>, redo: &[u8]) -> bool {
+        self.count_recorded(redo.len());
+        let is_applied = !self.is_tentative() || self.record_undo(db, effect);
+        if is_applied {
+            self.record_redo(redo);
+        }
+        is_applied
+    }
+
+    /// Counts the redo data of a write that the merge applies. A trial ends here if it might reach its bound during that write.
+    pub(super) fn has_room_to_merge(&mut self, redo: &[u8]) -> bool {
+        let needed = MERGE_UNDO_BYTES + MERGE_EFFECTS * redo.len();
+        let fits =
+            self.recording.as_ref().is_some_and(|it| it.pending.bytes + needed <= UNDO_BYTES_MAX);
+        self.count_recorded(if fits { redo.len() } else { needed });
+        fits && !self.has_trial_failed()
+    }
+
+    pub(super) fn record_redo(&mut self, redo: &[u8]) {
+        if let Some(recording) = &mut self.recording {
+            recording.redo.extend_from_slice(redo);
+        }
+    }
+
+    /// Applies effects whose inverse is recorded already.
+    pub(super) fn without_recording(
+        &mut self,
+        apply: impl FnOnce(&mut Keyspace) -> Outcome,
+    ) -> Outcome {
+        let Some(recording) = self.recording.take_if(|it| !it.has_failed) else {
+            return Outcome(0);
+        };
+        let began = mem::replace(&mut self.now, recording.now);
+        let outcome = apply(self);
+        (self.now, self.recording) = (began, Some(recording));
+        outcome
+    }
+
     /// Applies an effect on a key that the running step has deleted. The inverse of that deletion also undoes this effect.
     pub(super) fn put_down_after_delete(&mut self, db: u16, effect: &Effect<'_>) {
-        let Some(recording) = self.recording.take_if(|it| !it.has_failed) else { return };
-        let began = mem::replace(&mut self.now, recording.now);
-        self.put_down(db, effect, Flags::NONE);
-        (self.now, self.recording) = (began, Some(recording));
+        self.without_recording(|keys| keys.put_down(db, effect, Flags::NONE));
     }
 
     /// Sends these streams to Redis replicas. An insertion is translated as a RESTORE of its stream.
@@ -303,6 +352,10 @@ impl participant::Shard for Keyspace {
         }
         self.send_whole(streams);
         self.notices = notices;
+    }
+
+    fn share(&mut self, undo: &[Vec<u8>], redo: &[u8]) {
+        self.redo_with_stamps(undo, redo);
     }
 
     fn ended(&mut self, id: Id, is_committed: bool) {

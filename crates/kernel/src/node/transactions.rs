@@ -76,6 +76,8 @@ pub(crate) struct Participant {
     pub(crate) waiting: Vec<WaitingStep>,
     /// The waiting steps try again in the next turn, after the commands that have waited.
     pub(crate) may_resume: bool,
+    /// New parts wait, because a call for another region waits for locks.
+    pub(crate) is_paused_for_region: bool,
     /// When the last step ran.
     pub(crate) stepped_at: Option<Tick>,
     pub(crate) round: Option<RegroupRound>,

@@ -36,7 +36,7 @@ fn silent() -> SocketAddr {
     SILENT.local_addr().unwrap()
 }
 
-fn at(number: u32, client: SocketAddr) -> NodeRoute {
+pub(crate) fn at(number: u32, client: SocketAddr) -> NodeRoute {
     NodeRoute {
         node: NodeId(number),
         incarnation: Incarnation(1),
@@ -47,7 +47,7 @@ fn at(number: u32, client: SocketAddr) -> NodeRoute {
 }
 
 /// Shard 0 with these nodes, the master first; shard 1 with node 9.
-fn shards(slots: &str, nodes: &[NodeRoute], others: &str) -> Vec<ShardRoute> {
+pub(crate) fn shards(slots: &str, nodes: &[NodeRoute], others: &str) -> Vec<ShardRoute> {
     let shard = |number: u32, slots: &str, nodes: &[NodeRoute]| ShardRoute {
         shard: ShardId(number),
         slots: slots.parse().unwrap(),
@@ -58,7 +58,7 @@ fn shards(slots: &str, nodes: &[NodeRoute], others: &str) -> Vec<ShardRoute> {
     vec![shard(0, slots, nodes), shard(1, others, &[elsewhere])]
 }
 
-fn tell(agent: &mut Agent, version: u64, shards: Vec<ShardRoute>) {
+pub(crate) fn tell(agent: &mut Agent, version: u64, shards: Vec<ShardRoute>) {
     let routes = Routes { version, shards, ..Routes::default() };
     let routes = serde_json::to_string(&routes).unwrap();
     agent.order(&format!("ROUTES {routes}"));

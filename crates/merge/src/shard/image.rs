@@ -92,11 +92,21 @@ impl Shard {
 
     /// As [`Shard::load`], for the image of a checkpoint: it writes no note.
     pub fn restore(&mut self, store: &Store, image: &[u8]) -> Result<(), LoadError> {
+        self.restore_with_locks(store, image, &|_| false)
+    }
+
+    /// As [`Shard::restore`]. The stamps of a locked key belong to its value before the transaction, which the store lacks.
+    pub fn restore_with_locks(
+        &mut self,
+        store: &Store,
+        image: &[u8],
+        is_locked: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<(), LoadError> {
         let Image { member, clock, mut progress, rows } = codec::decode(image)?;
         let fits = |(db, row): &(u16, Row)| {
             *db < store.databases()
                 && progress.get(Place::of(row.key()).slot.get()).is_some()
-                && row.fits(store.db(*db).get(row.key()))
+                && (row.fits(store.db(*db).get(row.key())) || is_locked(row.key()))
         };
         if !rows.iter().all(fits) || progress.iter().any(|(slots, _)| slots.end > ALL_SLOTS.end) {
             return Err(LoadError::Mismatch);

@@ -46,6 +46,16 @@ impl participant::Shard for Shard {
         values.into_iter().rev().for_each(|(key, value)| self.set(key, value));
     }
 
+    fn share(&mut self, undo: &[Vec<u8>], redo: &[u8]) {
+        undo.iter().for_each(|undo| self.undo(undo));
+        for line in str::from_utf8(redo).unwrap().lines() {
+            let mut numbers = line.split(' ').map(|word| word.parse::<i64>().unwrap());
+            let amount = numbers.next().unwrap();
+            let key = Vec::from_iter(numbers.map(|byte| byte as u8));
+            self.set(key.clone(), self.get(&key) + amount);
+        }
+    }
+
     fn ended(&mut self, id: Id, _: bool) {
         self.owners.remove(&id);
     }
@@ -103,17 +113,24 @@ impl Shard {
             Admission::Wait => return None,
             Admission::Fail(failure) => return Some((Response::Failed(failure), false)),
         };
-        let (mut replies, mut undo) = (Vec::new(), Vec::new());
+        let (mut replies, mut undo, mut redo) = (Vec::new(), Vec::new(), Vec::new());
         for Command { words, .. } in &step.work.commands {
             let (before, amount) = (self.get(&words[0]), decode::<i64>(&words[1]).unwrap());
             if amount != 0 {
                 undo.push((words[0].clone(), before));
                 self.set(words[0].clone(), before + amount);
+                // Every second transaction runs as in a global instance.
+                if step.header.id.number.is_multiple_of(2) {
+                    let line = words[0]
+                        .iter()
+                        .fold(amount.to_string(), |line, byte| format!("{line} {byte}"));
+                    redo.extend(line.bytes().chain([b'\n']));
+                }
             }
             replies.push(encode(&(before + amount)));
         }
         let undo = if undo.is_empty() { Vec::new() } else { encode(&undo) };
-        Some(participant::finish(self, step, Ok(replies), undo, now))
+        Some(participant::finish(self, step, Ok(replies), participant::Written { undo, redo }, now))
     }
 }
 

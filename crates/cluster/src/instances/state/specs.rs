@@ -67,7 +67,7 @@ impl State {
 
     /// Parameters of redis.conf as the nodes of the instance go by them.
     pub fn params_of_nodes(&self, instance: &Instance) -> BTreeMap<String, String> {
-        let mut params = instance.params.clone();
+        let mut params = self.params_in_force(instance);
         if let Some(Limits { spec, shard_memory }) = self.limits.get(&instance.name) {
             let shards = instance.shards.len().max(1) as u64;
             bound(&mut params, MEMORY, *shard_memory);
@@ -79,15 +79,19 @@ impl State {
 
     /// The same of its proxies, each of which takes its part of the clients.
     pub fn params_of_proxies(&self, instance: &Instance) -> BTreeMap<String, String> {
-        let mut params = instance.params.clone();
+        let mut params = self.params_in_force(instance);
         if let Some(Limits { spec, .. }) = self.limits.get(&instance.name) {
             let proxies = u64::from(instance.proxies.max(1));
             bound(&mut params, CONNECTIONS, u64::from(spec.connections).div_ceil(proxies));
             bound(&mut params, BANDWIDTH, spec.bandwidth.div_ceil(proxies));
         }
-        // Channels would send writes that a transaction may still undo.
-        if self.globals.values().any(|global| global.instance == instance.name) {
-            params.retain(|name, value| name != CROSS_SLOT_TRANSACTIONS || value != "atomic");
+        params
+    }
+
+    fn params_in_force(&self, instance: &Instance) -> BTreeMap<String, String> {
+        let mut params = instance.params.clone();
+        if self.suspends_transactions(instance, self.capabilities.common) {
+            params.remove(CROSS_SLOT_TRANSACTIONS);
         }
         params
     }
