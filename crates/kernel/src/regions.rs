@@ -13,6 +13,8 @@ use protocol::global::{
     Conflict, MemberId, NodeOrder, NodeProgress, Origin, PeerOrder, PeerProgress, PeerStep,
     WriteMode,
 };
+use transactions::Pause;
+use transactions::participant::PAUSE_MS;
 
 use crate::clock::{Clock, monotonic_clock};
 use crate::keyspace::{Keyspace, ranges_of, slot_set};
@@ -104,6 +106,8 @@ impl Regions {
 
     fn set_mode(&self, keys: &mut Keyspace) {
         let (Some(order), Some(global)) = (&self.order, keys.global_mut()) else { return };
+        global.read_only.clear();
+        global.read_only.extend(order.read_only.iter().copied().filter_map(member_of));
         global.mode = match order.mode {
             WriteMode::Writable => Mode::Writable,
             WriteMode::ReadOnly => Mode::ReadOnly,
@@ -184,6 +188,13 @@ impl Regions {
                     );
                 }
                 return;
+            }
+            // The redo data of a part fits only the timeline in which the part began.
+            if keys.transactions.table.has_parts() {
+                return keys
+                    .transactions
+                    .table
+                    .pause(Pause::Parts, monotonic_clock().plus_ms(PAUSE_MS));
             }
             let patterns = order.keys.iter().map(String::as_bytes).collect();
             keys.begin_command();
@@ -284,6 +295,7 @@ impl Regions {
                 .log()
                 .map_or(0, |log| log.log().bytes_behind(global.place_before(Stamp::ZERO).op)),
             peers: peers.into_values().collect(),
+            read_only: self.order.as_ref().map(|order| order.read_only.clone()),
             stamped_keys: shard.stamped_keys() as u64,
             stamp_bytes: shard.stamp_bytes() as u64,
             merged_writes: self.merged_writes,

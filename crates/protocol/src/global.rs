@@ -63,6 +63,10 @@ pub struct NodeOrder {
     /// The other members. Only the step `Retired` ends a membership, because a new master's order may be older than its log.
     /// The receipt of a member that is missing here is dropped.
     pub peers: Vec<PeerOrder>,
+    /// The peers whose clients do not write, so that no expiry waits for them.
+    /// The list is filled in when the order is sent. It is not stored, and `version` does not cover it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub read_only: Vec<MemberId>,
 }
 
 /// How the slots of a shard become global.
@@ -129,6 +133,9 @@ pub struct NodeProgress {
     /// The log that is kept for other regions (bytes).
     pub kept_log_bytes: u64,
     pub peers: Vec<PeerProgress>,
+    /// [`NodeOrder::read_only`] as the node has it. `None`: the node has no order, or is of 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_only: Option<Vec<MemberId>>,
     pub stamped_keys: u64,
     pub stamp_bytes: u64,
     /// Counted since the process began.

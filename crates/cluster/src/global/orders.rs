@@ -14,6 +14,8 @@ pub fn shard_order(desired: &State, shard: &Shard) -> Option<ShardOrder> {
     let global = desired.globals.get(&shard.instance)?;
     let order = global.order.as_ref()?;
     let mut node = order.clone();
+    let read_only = global.peers().filter(|member| global.roster.is_read_only(&member.site));
+    node.read_only = read_only.map(|member| member.id).collect();
     if global.replaced.contains(&shard.id) {
         node.mode = WriteMode::ReadOnly;
         if matches!(node.origin, Origin::Join | Origin::Return) {
@@ -76,6 +78,7 @@ fn order_with(
         member,
         origin: global.origin,
         keys: global.keys.clone(),
+        read_only: Vec::new(),
         mode: mode(global),
         peers: roster.members.values().filter_map(peer).collect(),
     }

@@ -126,6 +126,7 @@ impl Cluster {
             is_drained: false,
             kept_log_bytes: 0,
             peers: peers.iter().map(peer).collect(),
+            read_only: None,
             stamped_keys: 0,
             stamp_bytes: self.stamp_bytes,
             merged_writes: 0,
