@@ -197,10 +197,10 @@ impl State {
             Import => {
                 ("follows another server".to_owned(), run(format!("instance cutover {name}")))
             }
-            KeyGroups => {
-                let unset = run(format!("instance set {name} --unset keep-together"));
-                ("has key groups".to_owned(), format!("{unset}, in the cluster edition"))
-            }
+            KeyGroups => (
+                "has key groups".to_owned(),
+                run(format!("instance set {name} --unset keep-together")),
+            ),
             Transactions | Cache | ReplicaReads => {
                 (format!("has {}", feature.name()), "Unset that first".to_owned())
             }

@@ -14,6 +14,7 @@ use protocol::global::{
     WriteMode,
 };
 use transactions::Pause;
+use transactions::message::Regroup;
 use transactions::participant::PAUSE_MS;
 
 use crate::clock::{Clock, monotonic_clock};
@@ -33,6 +34,8 @@ const COLLECT_KEYS: usize = 1024;
 /// A round over more keys than this is costly, so the next round waits longer (ms).
 const STAMPED_KEYS_FEW: usize = 10_000;
 const COLLECT_MANY_MS: u64 = 2000;
+/// The pause after key groups could not be dissolved (ms).
+const DISSOLVE_AGAIN_MS: u64 = 10_000;
 /// The name under which the log is kept for other regions.
 const CONSUMER: &str = "regions";
 
@@ -45,7 +48,7 @@ pub(crate) struct Regions {
     followed: Option<(u64, u64)>,
     marked_at: Tick,
     collect_at: Tick,
-    has_warned_of_groups: bool,
+    dissolve_at: Tick,
     rest: Option<Duration>,
     merged_writes: u64,
     conflicts: VecDeque<Conflict>,
@@ -178,23 +181,14 @@ impl Regions {
             if is_outdated || is_unstamped && !must_refuse {
                 return;
             }
-            // Regions exchange keys by their plain slots, so former key groups must be dissolved first.
-            if !keys.grouping().is_empty() || keys.transactions.table.is_all_locked() {
-                if !keys.grouping().is_empty()
-                    && !std::mem::replace(&mut self.has_warned_of_groups, true)
-                {
-                    tracing::error!(
-                        "this region cannot begin until the cluster edition has dissolved its key groups (keep-together)"
-                    );
-                }
-                return;
+            // Regions exchange keys by their plain slots.
+            if !keys.grouping().is_empty() {
+                return self.dissolve_groups(keys);
             }
             // The redo data of a part fits only the timeline in which the part began.
-            if keys.transactions.table.has_parts() {
-                return keys
-                    .transactions
-                    .table
-                    .pause(Pause::Parts, monotonic_clock().plus_ms(PAUSE_MS));
+            let table = &mut keys.transactions.table;
+            if table.has_parts() {
+                return table.pause(Pause::Parts, monotonic_clock().plus_ms(PAUSE_MS));
             }
             let patterns = order.keys.iter().map(String::as_bytes).collect();
             keys.begin_command();
@@ -228,6 +222,26 @@ impl Regions {
         if has_written || self.followed.is_none_or(|(version, _)| version != order.version) {
             self.followed = Some((order.version, keys.newest_op()));
         }
+    }
+
+    /// Dissolves the key groups that an instance has kept from the cluster edition. In that edition the proxies do so.
+    fn dissolve_groups(&mut self, keys: &mut Keyspace) {
+        let began = monotonic_clock();
+        if keys.is_sharded() || keys.transactions.table.has_parts() || began < self.dissolve_at {
+            return;
+        }
+        let pause_ms = match keys.dissolve_groups() {
+            Ok(()) => Regroup::REST_FACTOR * monotonic_clock().ms_since(began),
+            Err(failure) => {
+                tracing::error!(
+                    ?failure,
+                    "this region cannot begin, because its key groups cannot be dissolved"
+                );
+                DISSOLVE_AGAIN_MS
+            }
+        };
+        self.dissolve_at = monotonic_clock().plus_ms(pause_ms);
+        self.rest = Some(Duration::from_millis(pause_ms));
     }
 
     fn mark(&mut self, keys: &mut Keyspace, now: Tick) {

@@ -42,7 +42,11 @@ impl ExecutionContext<'_> {
             }
             Regroup::Export(groups, range) => {
                 let next = self.keys.grouping().with(range, groups);
-                Ok(encode(&self.keys.export_regrouped(&next, routes)?))
+                Ok(encode(
+                    &self
+                        .keys
+                        .export_regrouped(&next, |slot| Some(routes.shard_of(slot)?.shard))?,
+                ))
             }
             Regroup::Import(dump) => {
                 // A cache evicts when the keys are unlocked.

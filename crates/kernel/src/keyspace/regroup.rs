@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use base::routes::Routes;
 use base::{Grouping, KeyGroups, ShardId, Slot, UnixMs};
 use store::{Db, unfold};
-use transactions::message::{Dumps, Failure};
+use transactions::message::{Dumps, Failure, Id};
+use transactions::participant::Shard as _;
 use wire::effect::{Effect, shifted};
 use wire::record::Flags;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
@@ -66,6 +66,25 @@ impl Keyspace {
         }
     }
 
+    /// One round that dissolves key groups, at a master without proxies. The round is a transaction of this shard alone.
+    pub(crate) fn dissolve_groups(&mut self) -> Result<(), Failure> {
+        let (none, id) = (KeyGroups::default(), Id { issuer: 0, number: 0 });
+        let Some(range) = self.measure_regroup(&none, 1)? else { return Ok(()) };
+        let next = self.grouping().with(&range, &none);
+        self.begin_command();
+        self.begin_recording(Some(id));
+        let moved = self
+            .export_regrouped(&next, |_| Some(ShardId(0)))
+            .and_then(|dumps| dumps.iter().try_for_each(|(_, dump)| self.import_regrouped(dump)));
+        let written = self.end_step(id);
+        if moved.is_err() {
+            self.undo(&written.undo);
+        }
+        self.ended(id, moved.is_ok());
+        self.end_command();
+        moved
+    }
+
     /// The next range of plain slots in which `wanted` is not in force.
     pub(crate) fn measure_regroup(
         &self,
@@ -107,15 +126,15 @@ impl Keyspace {
     pub(crate) fn export_regrouped(
         &mut self,
         next: &Grouping,
-        routes: &Routes,
+        shard_of: impl Fn(Slot) -> Option<ShardId>,
     ) -> Result<Dumps, Failure> {
         let (mut keys, mut dumps) = (Vec::new(), BTreeMap::<ShardId, Vec<u8>>::new());
         self.store.for_each_regrouped(next, |db, entry| keys.push((db, entry.key().to_vec())));
         for (db, key) in &keys {
             // A key in another shard's slot is a leftover of a slot move.
             if self.serves(key) {
-                let route = routes.shard_of(next.slot_of(key)).ok_or(Failure::Unavailable)?;
-                self.dump_key(*db, key, dumps.entry(route.shard).or_default())?;
+                let shard = shard_of(next.slot_of(key)).ok_or(Failure::Unavailable)?;
+                self.dump_key(*db, key, dumps.entry(shard).or_default())?;
             }
             self.put_down(*db, &Effect::Delete { key }, Flags::NONE);
         }

@@ -6,7 +6,7 @@ use transactions::message::{Failure, Request, Response, Then};
 
 use super::{A, LONG_MS, Region, exchange, pair};
 use crate::shard::{free_endpoint, text};
-use crate::sharded::transactions::{id, send, step};
+use crate::sharded::transactions::{export, id, send, step};
 use crate::sharded::{at, shards, tell};
 
 const BEFORE: &str = "SET text old; SET count 10; RPUSH list a b c; HSET hash n 1; ZADD zset 1 m; SADD set x; SET gone v; \
@@ -149,4 +149,18 @@ fn each_kind_of_caller_meets_the_same_refusals() {
     }
     a.reorder(|order| order.mode = WriteMode::ReadOnly);
     check(&mut a, "READONLY");
+}
+
+#[test]
+fn a_master_without_proxies_dissolves_its_former_key_groups_to_become_a_region() {
+    let (mut a, _b) = pair();
+    a.call(&Call::Order(None), &[]).unwrap();
+    a.agent.until(|state| state.global.is_none());
+    let mut link = coordinator(&mut a);
+    send(&mut link, &export(1, "q:*"));
+    send(&mut link, &Request::End { id: id(1), is_committed: true });
+    assert_eq!(a.say("RPUSH q:1 a b; SET q:2 v EX 1000; CLUSTER KEYSLOT q:2"), "2 OK 11377");
+    tell(&mut a.agent, 2, Vec::new());
+    a.reorder(|_| {});
+    assert_eq!(a.say("LRANGE q:1 0 -1; PERSIST q:2; DBSIZE"), "a b 1 2");
 }
