@@ -147,7 +147,13 @@ pub fn create(
     let mut global = blank((desired, observed), names, (access, site.clone()), advertise)?;
     global.keys = keys;
     let (gateways, is_read_only) = (Versioned::new(global.gateways()), Versioned::new(false));
-    let first = Site { name: global.region(), gateways, is_read_only, is_removed: false };
+    let first = Site {
+        name: global.region(),
+        gateways,
+        is_read_only,
+        is_removed: false,
+        is_expelled: false,
+    };
     global.roster.sites.insert(site.clone(), first);
     let member = global.roster.add_member(&site, 0, observed.backups.time.0);
     global.roster.advance(member, Step::Active);
@@ -335,7 +341,7 @@ impl Region<'_> {
             self.check_active()?;
         }
         let mut new = self.global.clone();
-        new.roster.remove(site);
+        new.roster.expel(site);
         let command = new.store(Some(format!("a user removes region {region}")));
         Ok((Some(command), GlobalPhase::Remove { site: site.to_owned() }))
     }

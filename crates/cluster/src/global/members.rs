@@ -139,6 +139,7 @@ fn admit(region: Region<'_>) -> Option<Command> {
         gateways: Versioned::default(),
         is_read_only: Versioned::new(request.is_read_only),
         is_removed: false,
+        is_expelled: false,
     });
     entry.gateways.set(gateways.clone());
     if !roster.sites.contains_key(site) && request.bytes_per_second > 0 {

@@ -21,9 +21,9 @@ fn cluster_of(site: &str) -> Option<&str> {
     Some(site.split_once('.')?.0)
 }
 
-/// The name of an earlier region that had the cluster, an address or the name of a joining region.
+/// The latest earlier region that had the cluster, an address or the name of a joining region.
 /// A region that has left by force is not removed yet. The sender of `answer` has not left.
-pub fn former_region<'a>(joiner: &Global, answer: &'a Message) -> Option<&'a str> {
+pub fn former_region<'a>(joiner: &Global, answer: &'a Message) -> Option<&'a Site> {
     let gateways = joiner.gateways();
     let is_same = |(id, site): &(&String, &Site)| {
         let is_similar = joiner.request.region.as_ref() == Some(&site.name)
@@ -36,8 +36,11 @@ pub fn former_region<'a>(joiner: &Global, answer: &'a Message) -> Option<&'a str
         .sites
         .iter()
         .filter(|(id, _)| **id != answer.site)
-        .find(is_same)
-        .map(|(_, site)| site.name.as_str())
+        .filter(is_same)
+        .max_by_key(|(id, _)| {
+            answer.roster.members.values().rposition(|member| member.site == **id)
+        })
+        .map(|(_, site)| site)
 }
 
 /// Applies the user's choice to a joining region, and returns a warning.
@@ -46,7 +49,7 @@ pub fn decide(
     desired: &State,
     joiner: &mut Global,
     choice: Option<OldKeys>,
-    former: Option<&str>,
+    former: Option<&Site>,
 ) -> Result<Option<String>, ApiError> {
     let (name, instance) = (joiner.name.clone(), joiner.instance.clone());
     // A removed region has taken no writes since it heard of its removal, so all of its shared keys are old.
@@ -63,9 +66,14 @@ pub fn decide(
                 "the data of {name} replaces the old data of instance {instance}, which refuses writes of shared keys meanwhile"
             )))
         }
-        (None, Some(region)) => {
+        // Since 0.4.0, a region that has left joins again like any other instance.
+        (None, Some(Site { name: region, is_expelled: false, .. })) => Ok(Some(format!(
+            "instance {instance} may have old data of the former region {region}: keys that {name} has deleted since return in all regions. \
+             A join with --old-keys replace sets such keys aside"
+        ))),
+        (None, Some(Site { name: region, .. })) => {
             let text = format!(
-                "instance {instance} may have old data of the former region {region}: keys that {name} has deleted since would return in all regions"
+                "instance {instance} may have old data of the removed region {region}: keys that {name} has deleted since would return in all regions"
             );
             Err(ApiError::new(ErrorCode::Conflict, text).hint(
                 "--old-keys replace (`old_keys`) sets the shared keys of the instance aside in a file; --old-keys share sends them to all regions",

@@ -32,6 +32,9 @@ pub struct Site {
     pub is_read_only: Versioned<bool>,
     /// It has left or was removed, and never returns.
     pub is_removed: bool,
+    /// Another region has removed this region, whose data may be of any age. Regions of 0.4.0 do not keep this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_expelled: bool,
 }
 
 /// One timeline of a site.
@@ -100,6 +103,7 @@ impl Roster {
             site.gateways.merge(&theirs.gateways);
             site.is_read_only.merge(&theirs.is_read_only);
             site.is_removed |= theirs.is_removed;
+            site.is_expelled |= theirs.is_expelled;
         }
         for (timeline, theirs) in &other.members {
             let member = self.members.entry(*timeline).or_insert_with(|| theirs.clone());
@@ -215,6 +219,12 @@ impl Roster {
             member.was_active |= step == Step::Active;
         }
         self.normalize();
+    }
+
+    /// Removes a site that has not asked to leave.
+    pub fn expel(&mut self, site: &str) {
+        self.sites.get_mut(site).into_iter().for_each(|site| site.is_expelled = true);
+        self.remove(site);
     }
 
     pub fn remove(&mut self, site: &str) {

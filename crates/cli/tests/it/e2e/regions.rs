@@ -190,7 +190,6 @@ fn instances_with_data_join_pause_resume_and_part() {
     wait_status(&a, "/channels", &json!([]));
 
     say(&a, "DEL cart:last");
-    refused(&b, &join_line(&a), "old data of the former region b");
     b.run_line(&format!("{} --old-keys replace", join_line(&a)));
     assert_eq!(
         [say(&b, "GET cart:last"), say(&b, "GET queue"), say(&b, "INCR cart:a")],

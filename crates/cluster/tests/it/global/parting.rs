@@ -58,16 +58,29 @@ fn a_removed_region_refuses_writes_until_it_has_the_present_data_or_leaves() {
 }
 
 #[test]
-fn a_region_that_has_left_brings_its_keys_only_on_request() {
+fn a_region_that_has_left_joins_again_without_an_option() {
+    let mut fleet = Fleet::joined(2);
+    let second = &mut fleet.clusters[1];
+    second.has_keys = true;
+    second.commit(second.global().expect("global").depart());
+    fleet.settle();
+    fleet.join(1, 0, JoinGlobal::default()).expect("accepted");
+    assert_eq!(next_origin(&mut fleet, 1), Origin::Join);
+}
+
+#[test]
+fn the_data_of_a_removed_region_joins_only_on_request() {
     for (choice, origin) in [(OldKeys::Replace, Origin::Replace), (OldKeys::Share, Origin::Join)] {
         let mut fleet = Fleet::joined(2);
+        fleet.isolate(1);
+        remove_second(&mut fleet);
         let second = &mut fleet.clusters[1];
         second.has_keys = true;
-        second.commit(second.global().expect("global").depart());
+        second.commit(second.region().expect("global").leave(false).0);
         fleet.settle();
         let renamed = JoinGlobal { region: Some("west".into()), ..JoinGlobal::default() };
         let refusal = fleet.join(1, 0, renamed.clone()).expect_err("refused");
-        assert!(refusal.message.contains("old data of the former region region-2"), "{refusal}");
+        assert!(refusal.message.contains("old data of the removed region region-2"), "{refusal}");
         fleet.join(1, 0, JoinGlobal { old_keys: Some(choice), ..renamed }).expect("accepted");
         assert_eq!(next_origin(&mut fleet, 1), origin);
         fleet.settle();
