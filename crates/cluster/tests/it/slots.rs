@@ -230,8 +230,11 @@ fn an_instance_becomes_another_edition_when_the_other_side_is_ready() {
         silent: BTreeSet::new(),
     };
     let end = || Command::EndConversion { name: "shop".into(), taken: BTreeSet::new() };
-    let refused = apply(&mut state, start(Edition::Standard)).expect_err("it has three shards");
-    assert!(refused.to_string().contains("`pollux instance scale shop --shards 1`"), "{refused}");
+    let refused = apply(&mut state, start(Edition::Standard)).expect_err("slots are moving");
+    assert!(
+        refused.to_string().contains("is being scaled, which excludes a change of"),
+        "{refused}"
+    );
 
     let mut state = crate::state::world();
     let start = |edition: Edition| Command::StartConversion {
