@@ -441,6 +441,9 @@ pub struct Exported {
     pub file: String,
     pub bytes: u64,
     pub keys: u64,
+    /// Hashes with deadlines of fields. Only Pollux reads these deadlines from the file.
+    #[serde(default)]
+    pub expiring_hashes: u64,
 }
 
 // ---- what people ask for

@@ -103,7 +103,7 @@ fn write_all(
     }
     let local = TransferError::local(file);
     let (mut joined, mut keys) = (JoinedFile::create(file).map_err(&local)?, 0);
-    let mut libraries = BTreeSet::new();
+    let (mut libraries, mut expiring_hashes) = (BTreeSet::new(), 0);
     for part in parts {
         let mut data = restore(store, part, progress)?;
         // Every shard has the libraries of functions, and Redis refuses a file that repeats a library.
@@ -111,11 +111,13 @@ fn write_all(
         for name in names.iter().filter(|name| !libraries.insert((*name).clone())) {
             data.apply(0, &Effect::FunctionDelete { name }).expect("the library exists");
         }
-        keys += write(part, data, joined.part_path(), progress)?.keys;
+        let written = write(part, data, joined.part_path(), progress)?;
+        keys += written.keys;
+        expiring_hashes += written.expiring_hashes;
         joined.append_part().map_err(&local)?;
     }
     let bytes = joined.finish().map_err(local)?;
-    Ok(Exported { file: file.display().to_string(), bytes, keys })
+    Ok(Exported { file: file.display().to_string(), bytes, keys, expiring_hashes })
 }
 
 fn plan<'l>(
@@ -164,6 +166,8 @@ fn write(
     progress: &mut Progress<'_>,
 ) -> Result<Exported, TransferError> {
     progress.begin("writing the file");
+    let expiring_hashes =
+        (0..data.databases()).map(|db| data.db(db).volatile_hashes_len() as u64).sum();
     let info = SnapshotInfo {
         position: part.route.end,
         now: part.backup.at_ms,
@@ -197,7 +201,7 @@ fn write(
             None => thread::sleep(PAUSE),
         }
     };
-    Ok(Exported { file: file.display().to_string(), bytes, keys })
+    Ok(Exported { file: file.display().to_string(), bytes, keys, expiring_hashes })
 }
 
 /// Removes the keys of all other slots.

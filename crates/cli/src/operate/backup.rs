@@ -74,6 +74,12 @@ pub(crate) async fn backup(command: args::Backup) -> Result<()> {
                 _ => format!(" on host {there}"),
             };
             say(format_args!("{}{place}: {} keys", exported.file, exported.keys));
+            if let count @ 1.. = exported.expiring_hashes {
+                say(format_args!(
+                    "warning: {count} hashes have deadlines of fields, which only Pollux reads from this file. \
+                     In Redis and Valkey these fields never expire"
+                ));
+            }
             Ok(())
         }
         args::Backup::Delete(One { id, at, json }) => {

@@ -189,7 +189,9 @@ impl Site {
             TransferTask::Verify { .. } => {
                 json!(Check { at_ms: now(), outcome: CheckOutcome::Verified, why: None })
             }
-            TransferTask::Export { file, .. } => json!(Exported { file, bytes: 10, keys: 2 }),
+            TransferTask::Export { file, .. } => {
+                json!(Exported { file, bytes: 10, keys: 2, expiring_hashes: 0 })
+            }
             TransferTask::Delete { id, .. } => json!(self.backups.remove(&id).map(drop)),
             TransferTask::Keys { keys, nodes, .. } => {
                 assert_eq!((keys.pattern.as_str(), nodes.len()), ("cart:*", 1));
