@@ -3,9 +3,14 @@
 //! A fenced server asks for more replicas than any server has, so it refuses every write with NOREPLICAS. Unlike CLIENT PAUSE,
 //! the fence does not end by itself, and leaves no waiting write that would run later.
 //!
+//! CONFIG REWRITE, which Sentinel sends at each failover, stores the fence in the server's configuration file. So lifting the
+//! fence rewrites that file again, unless the server's statistics show that the file was never rewritten.
+//!
 //! Invariant: the fence's value encodes the former settings, so any process can lift the fence.
 
-use crate::Connection;
+use wire::resp::response::{Response, encode_command};
+
+use crate::{Connection, Info};
 
 pub const SETTING: &str = "min-replicas-to-write";
 /// The error for a server that hides the setting.
@@ -16,6 +21,7 @@ const REPLICAS: u64 = 1_000_000;
 const NAMES: [(&str, &str); 2] =
     [(SETTING, "min-replicas-max-lag"), ("min-slaves-to-write", "min-slaves-max-lag")];
 const LAG_SECONDS: &str = "10";
+const REWRITE: [&str; 2] = ["CONFIG", "REWRITE"];
 
 /// The setting of a server, under the name that the server knows.
 #[derive(Clone, Debug)]
@@ -45,24 +51,87 @@ impl Setting {
 
 /// Raises or lifts the fence. The call can be repeated after a lost reply.
 pub fn set(server: &mut Connection, is_wanted: bool) -> Result<(), String> {
+    if is_wanted { raise(server) } else { lift(server).map(drop) }
+}
+
+fn raise(server: &mut Connection) -> Result<(), String> {
     let Setting { name, value, lag_name } = Setting::read(server)??;
-    let (replicas, has_lag) = match decode(&value) {
-        Some(before) => before,
-        None if !is_wanted => return Ok(()),
-        None => {
-            let lag = server.ask(&["CONFIG", "GET", lag_name])?;
-            (value.parse().unwrap_or(0), lag.get(1).is_none_or(|lag| lag != "0"))
+    let (replicas, has_lag) = if let Some(before) = decode(&value) {
+        // The next CONFIG SET hides that the fence came from the file. A counted rewrite keeps that fact for `lift`.
+        if ConfigCalls::read(server)?.is_fence_from_file() {
+            server.call(&REWRITE)?;
         }
+        before
+    } else {
+        let lag = server.ask(&["CONFIG", "GET", lag_name])?;
+        (value.parse().unwrap_or(0), lag.get(1).is_none_or(|lag| lag != "0"))
     };
-    let mut set = |name, value: &str| server.ask(&["CONFIG", "SET", name, value]).map(drop);
     // The fence comes first and goes last, because only the fence records that there was no largest lag.
-    if is_wanted {
-        set(name, &encode(replicas, has_lag).to_string())?;
-    }
+    server.ask(&["CONFIG", "SET", name, &encode(replicas, has_lag).to_string()])?;
     if !has_lag {
-        set(lag_name, if is_wanted { LAG_SECONDS } else { "0" })?;
+        server.ask(&["CONFIG", "SET", lag_name, LAG_SECONDS])?;
     }
-    if is_wanted { Ok(()) } else { set(name, &replicas.to_string()) }
+    Ok(())
+}
+
+/// Returns false if the configuration file may keep a fence, because the server has refused CONFIG REWRITE.
+pub fn lift(server: &mut Connection) -> Result<bool, String> {
+    let Setting { name, value, lag_name } = Setting::read(server)??;
+    let calls = ConfigCalls::read(server)?;
+    let mut is_clean = !calls.has_failed_rewrite();
+    if let Some((replicas, has_lag)) = decode(&value) {
+        if !has_lag {
+            server.ask(&["CONFIG", "SET", lag_name, "0"])?;
+        }
+        // Both commands are sent at once: a call after a lost connection would find no fence, and leave the file alone.
+        let (mut commands, rewrites) = (Vec::new(), calls.may_file_have_fence());
+        encode_command(
+            &mut commands,
+            &["CONFIG", "SET", name, &replicas.to_string()].map(str::as_bytes),
+        );
+        if rewrites {
+            encode_command(&mut commands, &REWRITE.map(str::as_bytes));
+        }
+        is_clean = match &server.pipeline(&commands, 1 + usize::from(rewrites))?[..] {
+            [Response::Error(why), ..] => return Err(why.clone()),
+            replies => !matches!(replies, [_, Response::Error(_)]),
+        };
+    }
+    Ok(is_clean || server.info()?.field("config_file") == Some(""))
+}
+
+/// The server's statistics of CONFIG, read after a CONFIG GET.
+struct ConfigCalls(Info);
+
+impl ConfigCalls {
+    fn read(server: &mut Connection) -> Result<ConfigCalls, String> {
+        Ok(ConfigCalls(server.list(&["INFO", "commandstats"])?.concat().into()))
+    }
+
+    fn has(&self, subcommand: &str, counter: &str) -> bool {
+        let counters = self.0.field(&format!("cmdstat_config|{subcommand}"));
+        counters.and_then(|it| Info::part(it, counter)).is_some_and(|count| count != "0")
+    }
+
+    /// Whether all calls since the server's start are counted. Redis before 7 counts no subcommands.
+    fn is_complete(&self) -> bool {
+        self.has("get", "calls") && !self.has("resetstat", "calls")
+    }
+
+    /// For a fenced server: no client has set the fence since the start.
+    fn is_fence_from_file(&self) -> bool {
+        self.is_complete() && !self.has("set", "calls")
+    }
+
+    /// For a fenced server.
+    fn may_file_have_fence(&self) -> bool {
+        let was_rewritten = self.has("rewrite", "calls") || self.has_failed_rewrite();
+        was_rewritten || !self.is_complete() || self.is_fence_from_file()
+    }
+
+    fn has_failed_rewrite(&self) -> bool {
+        self.has("rewrite", "failed_calls") || self.has("rewrite", "rejected_calls")
+    }
 }
 
 /// The fence for a server that asked for `replicas` before.
@@ -79,6 +148,21 @@ fn decode(value: &str) -> Option<(u64, bool)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_is_left_alone_only_if_it_was_never_rewritten() {
+        for (called, expect) in [
+            ("config|get config|set", false),
+            ("config|get config|set config|rewrite", true),
+            ("config|get config|set config|resetstat", true),
+            ("config|get", true),
+            ("config", true),
+        ] {
+            let lines = called.split(' ').map(|it| format!("cmdstat_{it}:calls=1,failed_calls=0"));
+            let calls = ConfigCalls(Vec::from_iter(lines).join("\n").into());
+            assert_eq!(calls.may_file_have_fence(), expect, "{called}");
+        }
+    }
 
     #[test]
     fn a_fence_tells_what_was_set_before() {
