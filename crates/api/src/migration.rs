@@ -155,9 +155,13 @@ pub struct MigrationPlan {
     pub data_bytes: u64,
     /// Changes are learnt from keyspace events.
     pub events: bool,
+    /// What the copy will cost the old server.
+    #[serde(default)]
+    pub costs: Vec<String>,
     /// The parameters and users that the instance takes over.
     pub settings: Vec<String>,
     pub users: Vec<String>,
+    /// The first warnings name what is not carried over.
     pub warnings: Vec<String>,
     /// The operation that waits for the first copy. Absent after a dry run.
     pub operation: Option<u64>,
@@ -225,6 +229,9 @@ pub struct MigrationStatus {
     /// Stage and progress in one line.
     pub summary: String,
     pub options: CopyOptions,
+    /// Why no keys are copied until a user asks for a repair.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused: Option<String>,
     /// Absent while no process copies keys.
     pub progress: Option<MigrationProgress>,
 }
@@ -247,6 +254,9 @@ pub enum MigrationStage {
 pub struct MigrationProgress {
     /// The newest order for which the old server's fence is as ordered.
     pub fenced_order: u64,
+    /// Where a lifted fence may remain: on a replica of the old server, or in a configuration file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fence_warning: Option<String>,
     /// The order whose goal is reached, and the epochs of the instance's masters at that time.
     pub done_order: u64,
     pub epochs: Vec<Epoch>,
@@ -254,7 +264,7 @@ pub struct MigrationProgress {
     pub scan_percent: Option<u8>,
     /// Keys that have changed, and are not copied yet.
     pub waiting: u64,
-    /// Older changes are copied, except those of large keys and of failed keys.
+    /// The age of the oldest change that is not copied.
     pub lag_ms: u64,
     /// Values written since the process began.
     pub copied: u64,
@@ -292,6 +302,10 @@ pub struct KeyComparison {
     pub differing: KeyList,
     /// Keys that cannot be copied. Only the result of an operation lists them here.
     pub failed: KeyList,
+    /// The file in which a repair saved the values that it overwrote, as commands for `redis-cli --pipe`.
+    /// The file is on the host of the first shard's master.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_aside: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -398,6 +412,12 @@ pub struct Survey {
     pub last_db: u16,
     /// The migration has to switch keyspace events on.
     pub enables_events: bool,
+    /// `redis_version` in the server's INFO.
+    #[serde(default)]
+    pub version: String,
+    /// The sum of the masters' `maxmemory`, bytes. 0: no bound.
+    #[serde(default)]
+    pub maxmemory: u64,
     pub params: BTreeMap<String, String>,
     /// The rules of each user. Empty if the server does not list its users.
     pub users: BTreeMap<String, String>,

@@ -91,6 +91,8 @@ impl Login {
             ("", password) => connection.say(&["AUTH", password])?,
             (user, password) => connection.say(&["AUTH", user, password])?,
         };
+        // The error for an unknown command repeats the arguments.
+        let answer = answer.split(", with args").next().unwrap_or_default();
         if answer.starts_with('+') { Ok(()) } else { Err(format!("{refusal}: {answer}")) }
     }
 }

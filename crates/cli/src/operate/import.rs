@@ -23,7 +23,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};
 use super::loader::FileServer;
-use super::origin::{Origin, open, origin, password_or_variable};
+use super::origin::{Origin, open, origin};
 use super::recycle_bin::delete;
 use super::settings::warn_if_closed;
 use super::{sentinel, watch};
@@ -91,10 +91,9 @@ async fn follow_server(
     client: &Client,
     dir: &Path,
     request: CreateInstance,
-    mut source: Source,
+    source: Source,
     force: bool,
 ) -> Result<()> {
-    source.password = password_or_variable(source.password);
     sentinel::check(&source).await?;
     let bytes = data_bytes(source.clone()).await?;
     let request = ImportRequest { instance: request, source };

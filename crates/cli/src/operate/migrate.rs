@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::connection::{absolute, connect, unreachable};
-use super::origin::{password_or_variable, server};
+use super::origin::{ADDRESS_FORM, Address};
 use super::settings::warn_if_closed;
 use super::{instance, watch};
 use crate::args::NewInstance;
@@ -91,17 +91,10 @@ async fn result<R: DeserializeOwned>(target: &Target, operation: u64) -> Result<
 }
 
 fn old_server(args: &Start) -> Result<OldServer, String> {
-    let (is_tls, rest) =
-        match args.from.split_once("://") {
-            Some(("redis" | "valkey", rest)) => (false, rest),
-            Some(("rediss" | "valkeys", rest)) => (true, rest),
-            _ => return Err(
-                "an address is written redis://[user:password@]host:port, or rediss://... for TLS"
-                    .to_owned(),
-            ),
-        };
-    let Source { host, port, user, password, .. } = server(rest)?;
-    if rest.split_once('/').is_some_and(|(_, db)| !["", "0"].contains(&db)) {
+    let address = Address::parse(&args.from)?
+        .ok_or_else(|| format!("an address is written {ADDRESS_FORM}, or rediss://... for TLS"))?;
+    let is_tls = address.is_tls;
+    if address.names_db {
         return Err("a database is selected with --db, not in the address".to_owned());
     }
     if !is_tls && args.cacert.is_some() {
@@ -109,12 +102,13 @@ fn old_server(args: &Start) -> Result<OldServer, String> {
     }
     let [ca_file, cert_file, key_file] =
         [&args.cacert, &args.cert, &args.cert_key].map(|it| it.as_deref().map(absolute));
+    let Source { host, port, user, password, .. } = address.into_source();
     Ok(OldServer {
         addresses: vec![format!("{host}:{port}")],
         sentinels: Vec::new(),
         master_name: args.master_name.clone().unwrap_or_default(),
         user,
-        password: password_or_variable(password),
+        password,
         sentinel_password: args.sentinel_password.clone().unwrap_or_default(),
         tls: is_tls.then_some(ServerTls { ca_file, cert_file, key_file }),
     })
@@ -178,6 +172,10 @@ fn print_plan(plan: &MigrationPlan) {
     let feed = if plan.events { "keyspace events" } else { "its replication stream" };
     let bytes = size(plan.data_bytes as f64);
     say(format_args!("{}: {} keys, {bytes}; changes come from {feed}", plan.server, plan.keys));
+    if !plan.costs.is_empty() {
+        say("cost for the old server:");
+    }
+    plan.costs.iter().for_each(|cost| say(format_args!("  {cost}")));
     for (title, names) in [("settings", &plan.settings), ("users", &plan.users)] {
         if !names.is_empty() {
             say(format_args!("{title} to take over: {}", names.join(", ")));
@@ -195,7 +193,7 @@ async fn status(target: &Target) -> Result<()> {
         say_json(&status);
         return Ok(());
     }
-    let MigrationStatus { stage, summary, options, progress, .. } = status;
+    let MigrationStatus { stage, summary, options, paused, progress, .. } = status;
     say(summary);
     let KeyFilter { dbs, keys, exclude } = options.filter;
     let limit = (options.bytes_per_second > 0)
@@ -214,6 +212,8 @@ async fn status(target: &Target) -> Result<()> {
     let progress = progress.unwrap_or_default();
     print_keys("left out", &progress.skipped);
     print_keys("not copied", &progress.failed);
+    print_set_aside(&progress.comparison);
+    progress.fence_warning.iter().for_each(|warning| say(format_args!("warning: {warning}")));
     if progress.evicted > 0 {
         say(format_args!(
             "evicted by the receiving side, which needs a larger maxmemory: {}",
@@ -221,6 +221,8 @@ async fn status(target: &Target) -> Result<()> {
         ));
     }
     match stage {
+        // The summary has the refusal of the process, which names the ways out.
+        _ if paused.is_some() => {}
         MigrationStage::Following if progress.failed.count > 0 => {
             say(format_args!(
                 "to leave out keys of unknown types: `pollux migrate set {name} --skip-unknown-types`"
@@ -283,10 +285,20 @@ async fn switch(
 }
 
 fn print_comparison(comparison: &KeyComparison, is_repaired: bool) {
-    let KeyComparison { equal, changing, differing, failed } = comparison;
+    let KeyComparison { equal, changing, differing, failed, .. } = comparison;
     say(format_args!("equal keys: {equal}; written meanwhile, and copied again: {changing}"));
     print_keys(if is_repaired { "different, and repaired" } else { "different" }, differing);
     print_keys("not copied", failed);
+    print_set_aside(comparison);
+}
+
+fn print_set_aside(comparison: &KeyComparison) {
+    if let Some(file) = &comparison.set_aside {
+        say(format_args!(
+            "the overwritten values are set aside in {file} on the host of the first shard's master, \
+             as commands for `redis-cli --pipe`"
+        ));
+    }
 }
 
 fn print_keys(title: &str, keys: &KeyList) {

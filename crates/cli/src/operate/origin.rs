@@ -1,4 +1,4 @@
-//! Parses the source of `pollux instance create --from`, which is a server or a file, and connects to a server.
+//! Parses the `--from` of an import or a migration, which is a server or a file, and connects to a server.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,9 @@ use std::time::Duration;
 use api::{Ending, Source};
 use remote::{Connection, Login};
 
+pub(super) const ADDRESS_FORM: &str = "redis://[user:password@]host:port";
+/// The longest wait for a server to say that it has no password.
+const PROBE_MAX: Duration = Duration::from_secs(2);
 const PORT_DEFAULT: u16 = 6379;
 const PASSWORD_VARIABLE: &str = "POLLUX_SOURCE_PASSWORD";
 
@@ -21,13 +24,11 @@ pub(crate) enum Origin {
 
 /// `redis://[user:password@]host:port`, or a path.
 pub(crate) fn origin(text: &str) -> Result<Origin, String> {
-    if text.starts_with("rediss://") {
-        return Err(
+    match Address::parse(text)? {
+        Some(Address { is_tls: true, .. }) => Err(
             "a server behind TLS cannot be followed: use `pollux migrate start`, or name its plain port".into(),
-        );
-    }
-    match text.strip_prefix("redis://") {
-        Some(rest) => server(rest).map(Origin::Server),
+        ),
+        Some(address) => Ok(Origin::Server(address.into_source())),
         None => file(Path::new(text)),
     }
 }
@@ -38,36 +39,102 @@ pub(super) fn open(source: Source, timeout: Duration) -> Result<Connection, Stri
     Login { host, port, user, password, timeout, ..Login::default() }.open(&Arc::default())
 }
 
-/// The password of an address, or else the password in the environment.
-pub(super) fn password_or_variable(password: String) -> String {
-    if password.is_empty() {
-        std::env::var(PASSWORD_VARIABLE).unwrap_or_default()
-    } else {
-        password
+/// An address as `redis-cli -u` and client libraries take it: `redis://[[user:]password@]host[:port][/db][?options]`.
+#[derive(Debug)]
+pub(super) struct Address {
+    source: Source,
+    pub(super) is_tls: bool,
+    /// The address selects another database than 0.
+    pub(super) names_db: bool,
+    /// The login has no colon, and was taken as the password.
+    is_login_bare: bool,
+}
+
+impl Address {
+    /// `None`: the text has no scheme of Redis. No error repeats a part of the text, which may be a password.
+    pub(super) fn parse(text: &str) -> Result<Option<Address>, String> {
+        Address::with_password(text, std::env::var(PASSWORD_VARIABLE).unwrap_or_default())
+    }
+
+    /// `other_password` counts if the text has no password.
+    fn with_password(text: &str, other_password: String) -> Result<Option<Address>, String> {
+        let (scheme, rest) = text.trim().split_once("://").unwrap_or_default();
+        let is_tls = match scheme.to_ascii_lowercase().as_str() {
+            "redis" | "valkey" => false,
+            "rediss" | "valkeys" => true,
+            _ => return Ok(None),
+        };
+        let (rest, options) = split_options(rest);
+        let option =
+            |name: &str| options.split('&').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+        // A password may hold an @: the last one ends it.
+        let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
+        let rest = rest.split('#').next().unwrap_or_default();
+        let (server, db) = rest.split_once('/').unwrap_or((rest, ""));
+        let (host, port) = host_and_port(server)?;
+        let other_password = option("password").map_or(Ok(other_password), decoded)?;
+        // A single word is the password, as for redis-cli. Beside another password, that word is the user.
+        let is_login_bare = !login.is_empty()
+            && !login.contains(':')
+            && (other_password.is_empty() || other_password == decoded(login)?);
+        let (user, password) =
+            login.split_once(':').unwrap_or(if is_login_bare { ("", login) } else { (login, "") });
+        let user = decoded(option("username").filter(|_| user.is_empty()).unwrap_or(user))?;
+        let password = if password.is_empty() { other_password } else { decoded(password)? };
+        let is_on = |name| option(name).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        let dbs = [db.trim_end_matches('/'), option("db").unwrap_or_default()];
+        Ok(Some(Address {
+            source: Source { host, port, user, password, ending: Ending::No },
+            is_tls: is_tls || is_on("ssl") || is_on("tls"),
+            names_db: dbs.iter().any(|db| !["", "0"].contains(db)),
+            is_login_bare,
+        }))
+    }
+
+    /// Drops a login without a colon if the server has no password: `redis://default@host` then names a user.
+    pub(super) fn into_source(mut self) -> Source {
+        let has_none = |why: String| {
+            why.contains("without any password") || why.contains("no password is set")
+        };
+        let is_user = || match self.is_tls {
+            true => self.source.password == "default",
+            false => open(self.source.clone(), PROBE_MAX).is_err_and(has_none),
+        };
+        if self.is_login_bare && is_user() {
+            self.source.password.clear();
+        }
+        self.source
     }
 }
 
-/// `[user:password@]host:port`
-pub(super) fn server(rest: &str) -> Result<Source, String> {
-    let rest = rest.split('/').next().unwrap_or_default();
-    // A password may hold an @: the last one ends it.
-    let (login, address) = rest.rsplit_once('@').unwrap_or(("", rest));
-    let (user, password) = login.split_once(':').unwrap_or((login, ""));
-    let (host, port) = match address.rsplit_once(':') {
+/// Splits at the question mark. A password in the login may hold a `?`, and a password or a name in the options an `@`.
+fn split_options(text: &str) -> (&str, &str) {
+    let mut splits = text.match_indices('?').map(|(at, _)| (&text[..at], &text[at + 1..]));
+    let found = splits.find(|(_, options)| {
+        options
+            .split_once('@')
+            .is_none_or(|(it, _)| it.contains("password=") || it.contains("name="))
+    });
+    found.unwrap_or((text, ""))
+}
+
+fn host_and_port(text: &str) -> Result<(String, u16), String> {
+    if text.contains([',', ';', '=', '&', ' ']) {
+        return Err(format!(
+            "it names one server, and options follow a question mark: {ADDRESS_FORM}"
+        ));
+    }
+    let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => {
             let port: Option<u16> = port.parse().ok().filter(|port| *port > 0);
-            // A password with a slash would end up here, so it is not repeated.
-            let wrong = "its port is a number from 1 to 65535, such as 6379; a / in user or password is written %2F";
-            (host, port.ok_or(wrong)?)
+            (host, port.ok_or("its port is a number from 1 to 65535, such as 6379")?)
         }
-        _ => (address, PORT_DEFAULT),
+        _ => (text, PORT_DEFAULT),
     };
-    let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-    if host.is_empty() {
-        return Err("it names no host: redis://[user:password@]host:port".into());
+    match host.trim_start_matches('[').trim_end_matches(']') {
+        "" => Err(format!("it names no host: {ADDRESS_FORM}")),
+        host => Ok((host.to_owned(), port)),
     }
-    let (user, password) = (decoded(user)?, decoded(password)?);
-    Ok(Source { host, port, user, password, ending: Ending::No })
 }
 
 /// A file or directory that can be looked at.
@@ -83,8 +150,7 @@ fn file(path: &Path) -> Result<Origin, String> {
             Ok(target) => format!("{name} is a link to {}, which is not there", target.display()),
             // The name may be an address with a password, and a mistake in its first letters.
             Err(_) => {
-                "there is no file of that name, and an address is written redis://[user:password@]host:port"
-                    .to_owned()
+                format!("there is no file of that name, and an address is written {ADDRESS_FORM}")
             }
         }),
     }
@@ -107,24 +173,47 @@ fn decoded(text: &str) -> Result<String, String> {
 mod tests {
     use super::*;
 
+    fn parse(text: &str, other_password: &str) -> Address {
+        Address::with_password(text, other_password.to_owned()).unwrap().unwrap()
+    }
+
+    #[test]
+    fn a_single_word_is_the_user_only_beside_another_password() {
+        for (other, expect) in [("", ["", "me"]), ("me", ["", "me"]), ("s", ["me", "s"])] {
+            let Source { user, password, .. } = parse("redis://me@old", other).source;
+            assert_eq!([user, password], expect);
+        }
+    }
+
+    #[test]
+    fn options_may_select_a_database_or_tls() {
+        for (end, expect) in
+            [("/0?a=1", [false; 2]), ("/2", [true, false]), ("?db=2&ssl=True", [true; 2])]
+        {
+            let address = parse(&format!("redis://old{end}"), "");
+            assert_eq!([address.names_db, address.is_tls], expect, "{end}");
+        }
+    }
+
     #[test]
     fn the_address_of_a_server_is_read() {
         let check = |text: &str, expect: (&str, u16, &str, &str)| {
-            let Ok(Origin::Server(Source { host, port, user, password, .. })) = origin(text) else {
-                panic!("{text}: {:?}", origin(text))
-            };
+            let Source { host, port, user, password, .. } = parse(text, "").source;
             assert_eq!((host.as_str(), port, user.as_str(), password.as_str()), expect, "{text}");
         };
         check("redis://old", ("old", 6379, "", ""));
         check("redis://10.0.0.1:7000/0", ("10.0.0.1", 7000, "", ""));
         check("redis://:p%40ss:w@rd@old:1", ("old", 1, "", "p@ss:w@rd"));
         check("redis://me:secret@[::1]:7000", ("::1", 7000, "me", "secret"));
-        check("redis://me@[::1]", ("::1", 6379, "me", ""));
+        check("redis://secret@[::1]", ("::1", 6379, "", "secret"));
+        check(" VALKEY://a/b?c#d=@old:1/0?family=0\n", ("old", 1, "", "a/b?c#d="));
+        check("redis://old:1?username=me&password=p@ss", ("old", 1, "me", "p@ss"));
         for wrong in [
             "redis://",
             "redis://:x@",
             "redis://a:0",
             "redis://a:b",
+            "redis://a,password=s",
             "redis://:%zz@a",
             "rediss://a",
             "/none",

@@ -7,6 +7,7 @@
 //! | `requirepass=s3cret`, a parameter | `requirepass=***` |
 //! | `>s3cret`, a rule of a user | `>***` |
 //! | `redis://user:s3cret@host` | `redis://user:***@host` |
+//! | `redis://s3cret@host`, `redis://host?password=s3cret` | `redis://***@host`, `redis://***` |
 
 use std::ffi::OsString;
 
@@ -113,9 +114,12 @@ fn is_secret_parameter(rest: &str) -> bool {
 /// An address such as `redis://user:password@host`, if the text is one with a password.
 fn without_password(text: &str) -> Option<String> {
     let (scheme, rest) = text.split_once("://")?;
+    if rest.to_ascii_lowercase().contains("password=") {
+        return Some(format!("{scheme}://{STARS}"));
+    }
     let (login, host) = rest.rsplit_once('@')?;
-    let (user, _) = login.split_once(':')?;
-    Some(format!("{scheme}://{user}:{STARS}@{host}"))
+    let user = login.find(':').map_or("", |colon| &login[..=colon]);
+    Some(format!("{scheme}://{user}{STARS}@{host}"))
 }
 
 /// A message about wrong arguments without the secrets among them: it repeats the word that was not expected, or a part of it.
@@ -182,6 +186,8 @@ mod tests {
                 "pollux server --Auth s --tls-auth-clients no",
                 "pollux server --Auth *** --tls-auth-clients no",
             ),
+            ("pollux migrate --from=redis://s@h", "pollux migrate --from=redis://***@h"),
+            ("pollux migrate --from redis://h?password=s", "pollux migrate --from redis://***"),
             ("pollux user token create s", "pollux user token create s"),
             (
                 "pollux instance set d masterauth=s hz=5",

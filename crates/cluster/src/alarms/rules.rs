@@ -200,7 +200,7 @@ pub const RULES: &[Rule] = &[
         name: "migration-stalled",
         seconds: 5,
         is_in_status: true,
-        about: "a migration is interrupted, or cannot copy some keys",
+        about: "a migration is paused or interrupted, or cannot copy some keys",
         means: "The side that follows lacks writes. A cutover, or the way back, would be refused.",
         advice: "`pollux migrate status NAME` names the cause and the keys.",
         look: instances::migration_stalled,

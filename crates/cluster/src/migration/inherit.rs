@@ -1,10 +1,11 @@
 //! The parameters and users that an instance takes over from the old server. The instance's own settings stay.
 
 use api::{ChangeUser, OldServer, Survey};
-use protocol::parameters::{PARAMETERS, check_change, check_value, index_of};
+use base::RedisVersion;
+use protocol::parameters::{Kind, PARAMETERS, REDIS_VERSION, check_change, check_value, index_of};
 
 use crate::instances::settings::Wanted;
-use crate::state::Instance;
+use crate::state::{Instance, State};
 
 const DEFAULT_USER: &str = "default";
 
@@ -53,6 +54,41 @@ pub fn settings<'a>(
     survey.plan.settings.extend(wanted.set.keys().cloned());
     survey.plan.users = wanted.users.iter().map(|user| user.name.clone()).collect();
     wanted
+}
+
+/// The warnings about the memory bound and the version of the old server, which are never taken over.
+pub fn omissions(state: &State, instance: &Instance, survey: &Survey) -> Vec<String> {
+    let (name, params, mut warnings) =
+        (&instance.name, state.params_of_nodes(instance), Vec::new());
+    let bound = params.get("maxmemory").and_then(|it| base::size::parse(it)).unwrap_or(0);
+    if survey.maxmemory > 0 && bound == 0 {
+        let share =
+            survey.maxmemory.div_ceil(instance.shards.len().max(1) as u64).div_ceil(1 << 20);
+        warnings.push(format!(
+            "the old server's maxmemory is not taken over: {name} evicts nothing, and can grow until its host is full. \
+             For the same bound: `pollux instance set {name} maxmemory={share}mb`"
+        ));
+    }
+    let own = params.get(REDIS_VERSION).and_then(|it| RedisVersion::parse(it));
+    let own = own.unwrap_or(RedisVersion::BASELINE).release();
+    if let Some(nearest) = nearest_version(&survey.version).filter(|nearest| *nearest != own) {
+        warnings.push(format!(
+            "{name} answers as Redis {own}, and the old server as {}: some replies differ. \
+             For the old replies: `pollux instance set {name} --redis-version {nearest}`",
+            survey.version
+        ));
+    }
+    warnings
+}
+
+/// The newest value of `redis-version` that is not newer than `version`.
+fn nearest_version(version: &str) -> Option<String> {
+    let version = RedisVersion::parse(version)?;
+    let Kind::Choice(offered) = PARAMETERS[index_of(REDIS_VERSION.as_bytes())?].kind else {
+        return None;
+    };
+    let offered = offered.iter().filter_map(|it| RedisVersion::parse(it));
+    offered.filter(|it| *it <= version).max().map(RedisVersion::release)
 }
 
 fn is_factory_default(name: &str, rules: &str) -> bool {

@@ -84,21 +84,37 @@ pub fn status(
         }
         _ => (MigrationStage::Following, format!("{from} takes the writes, and {name} follows")),
     };
-    let summary = format!(
-        "{doing}: {}",
-        progress.as_ref().map_or("the copying is about to begin".to_owned(), details)
-    );
-    Some(MigrationStatus { from, stage, summary, options: migration.options.clone(), progress })
+    let paused = migration.paused.clone();
+    // The refusal of the process repeats the reason for a pause, and adds the ways out.
+    let pause = paused.as_ref().filter(|_| !progress.as_ref().is_some_and(is_refused));
+    let details = match (pause, &progress) {
+        (Some(why), Some(progress)) => format!("paused: {why}; {}", details(progress)),
+        (Some(why), None) => format!("paused: {why}"),
+        (None, Some(progress)) => details(progress),
+        (None, None) => "the copying is about to begin".to_owned(),
+    };
+    let (summary, options) = (format!("{doing}: {details}"), migration.options.clone());
+    Some(MigrationStatus { from, stage, summary, options, paused, progress })
+}
+
+fn is_refused(progress: &MigrationProgress) -> bool {
+    progress.problem.as_ref().is_some_and(|problem| problem.refused_order.is_some())
+}
+
+/// No feed reports the changes during an interruption, so they may be as old as the interruption.
+pub fn lag_ms(progress: &MigrationProgress) -> u64 {
+    progress.lag_ms.max(progress.problem.as_ref().map_or(0, |problem| problem.lasted_ms))
 }
 
 fn details(progress: &MigrationProgress) -> String {
-    let MigrationProgress { waiting, lag_ms, server_keys, instance_keys, .. } = progress;
+    let MigrationProgress { waiting, server_keys, instance_keys, .. } = progress;
+    let lag = format!("{} ms behind", lag_ms(progress));
     let activity = match (&progress.problem, &progress.warning, progress.scan_percent) {
-        (Some(problem), ..) => return format!("interrupted: {}", problem.text),
-        (_, Some(warning), _) => warning.clone(),
-        (.., Some(percent)) => format!("{percent} % of the keys are compared"),
-        _ if progress.done_order == 0 => return "all keys are being compared".to_owned(),
-        _ => format!("{waiting} changed keys wait, {lag_ms} ms behind"),
+        (Some(problem), ..) => return format!("interrupted: {}; {lag}", problem.text),
+        (_, Some(warning), _) => format!("{warning}; {lag}"),
+        (.., Some(percent)) => format!("{percent} % of the keys are compared, {lag}"),
+        _ if progress.done_order == 0 => return format!("all keys are being compared, {lag}"),
+        _ => format!("{waiting} changed keys wait, {lag}"),
     };
     format!("{activity}; {server_keys} keys in the old server, {instance_keys} in the instance")
 }
@@ -126,5 +142,9 @@ fn problem(status: &MigrationStatus) -> Option<String> {
 pub(crate) fn concern(name: &str, status: &MigrationStatus) -> Option<String> {
     let gap =
         || Some(format!("{}: see `pollux migrate status {name}`", gap(status.progress.as_ref()?)?));
-    problem(status).or_else(gap)
+    // A pause is stored, so it counts even while no process reports.
+    let pause =
+        status.paused.as_ref().filter(|_| !status.progress.as_ref().is_some_and(is_refused));
+    let pause = pause.map(|why| format!("the migration from {} is paused: {why}", status.from));
+    pause.or_else(|| problem(status)).or_else(gap)
 }

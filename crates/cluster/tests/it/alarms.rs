@@ -13,6 +13,7 @@
 //!   global /channels/0/phase "held"        the instance is region eu beside us, and this JSON value is in its status
 //!   compared 3 1                           a comparison with region us found 3 differing keys, and repaired 1
 //!   migration 4000                         the migration beside node-1 has been interrupted for this long, ms
+//!   migration paused                       that migration is paused, and its process reports nothing
 //! ```
 
 use std::fmt::Write as _;
@@ -93,6 +94,14 @@ fn interrupt_migration(world: &mut World, lasted_ms: u64) {
         Some(MigrationProblem { text: "no answer".into(), lasted_ms, refused_order: None });
     let seen = world.observed.nodes.get_mut(&NodeId(1)).expect("node-1");
     seen.migration = Some(Box::new(MigrationProgress { problem, ..Default::default() }));
+}
+
+fn pause_migration(world: &mut World) {
+    interrupt_migration(world, 0);
+    let change = MigrationChange::Pause("foreign writes".into());
+    let command = Command::ChangeMigration { name: "a".into(), change };
+    world.desired.apply(&Proposal { at: AT, command }).expect("a pause");
+    world.observed.nodes.get_mut(&NodeId(1)).expect("node-1").migration = None;
 }
 
 fn two_regions() -> Value {
@@ -193,6 +202,7 @@ impl Scene {
                 self.servers.members.push(server(id, ms));
             }
             ["gap", ms] => self.gap = Some(Gap { until: AT, ms: ms.parse().expect("ms") }),
+            ["migration", "paused"] => pause_migration(&mut self.world),
             ["migration", ms] => interrupt_migration(&mut self.world, ms.parse().expect("ms")),
             other => self.add_of_regions(other),
         }

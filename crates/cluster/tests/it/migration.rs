@@ -1,7 +1,8 @@
 //! The orders of a migration never let both sides take writes.
 
-use api::{CopyOptions, MigrationGoal, NodeOrder};
+use api::{CopyOptions, MigrationGoal, NodeOrder, Survey};
 use base::Epoch;
+use cluster::migration::inherit::omissions;
 use cluster::migration::model::MigrationChange::{self, Begin, Drain, End, Resume, Start, Switch};
 use cluster::orders::orders;
 use cluster::restore::file::{self, FileLoad};
@@ -96,4 +97,17 @@ fn a_part_of_a_file_replaces_no_instance() {
     assert!(state.clone().after_loss().replacing.is_empty());
     apply(&mut state, Command::DeleteInstance { name }).unwrap();
     assert!(state.replacing.is_empty() && state.migrations.is_empty());
+}
+
+#[test]
+fn the_check_names_a_memory_bound_and_a_version_that_the_instance_lacks() {
+    let state = world();
+    let mut instance = state.instances["cache"].clone();
+    let survey = Survey { version: "8.8.0".into(), maxmemory: 20 << 20, ..Survey::default() };
+    instance.params.clear();
+    let text = omissions(&state, &instance, &survey).concat();
+    assert!(text.contains("maxmemory=20mb") && text.contains("--redis-version 8.6"), "{text}");
+    instance.params.insert("maxmemory".into(), "1gb".into());
+    instance.params.insert("redis-version".into(), "8.6".into());
+    assert_eq!(omissions(&state, &instance, &survey).concat(), "");
 }

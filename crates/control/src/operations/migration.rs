@@ -18,7 +18,6 @@ use cluster::observed::Observed;
 use cluster::operations::model::{Outcome, Phase};
 use cluster::state::{Command, Instance, State};
 
-use super::cutover::UNCONFIRMED;
 use super::runner::{Runner, conflict};
 use super::workers;
 use crate::changes::commit::commit;
@@ -30,6 +29,10 @@ const PROBLEM_MS_MAX: u64 = 60_000;
 const FAILED_COUNT_MAX: u64 = 100;
 /// The longest wait for a side to confirm that it takes writes.
 const OPEN_MAX: Duration = Duration::from_secs(15);
+const UNCONFIRMED: &str = "the source may still refuse writes with NOREPLICAS. If so, send its masters and replicas \
+    CONFIG SET min-replicas-to-write 0, and CONFIG REWRITE if their redis.conf has that setting";
+const FENCED: &str = "the old server refuses writes until it restarts. To end that, send its masters and replicas \
+    CONFIG SET min-replicas-to-write 0, and CONFIG REWRITE if their redis.conf has that setting, which outlasts a restart";
 pub(crate) const DATABASES: &str = "databases";
 pub(crate) const DATABASES_DEFAULT: u32 = 16;
 
@@ -98,6 +101,9 @@ pub(super) async fn run(runner: &Runner, phase: &MigrationPhase) -> Result<(), A
             let mut result = (**result).clone();
             result.warnings.extend(until_open(runner).await?.map(str::to_owned));
             result.unavailable_ms = clock::unix_ms().0.saturating_sub(stopped.0);
+            result.warnings.extend(runner.controller.with(|state, observed, now| {
+                view::progress(state, observed, name, now)?.fence_warning.clone()
+            })?);
             runner.done(result).await
         }
     }
@@ -266,16 +272,22 @@ pub(crate) fn notes_at_end(
         }
     };
     let fence = match migration.fence() {
-        Some(true) => Some(
-            "the old server refuses writes until it restarts, or gets CONFIG SET min-replicas-to-write 0",
-        ),
+        Some(true) => Some(FENCED),
         _ => may_be_fenced(state, observed, name, now).then_some(UNCONFIRMED),
     };
     let progress = view::status(state, observed, name, now, false).and_then(|it| it.progress);
+    let lag = progress.as_ref().filter(|_| !migration.is_cut_over).map(|progress| {
+        let problem = progress.problem.as_ref().map(|_| "the copying was interrupted");
+        let cause = migration.paused.as_deref().or(problem).or(progress.warning.as_deref());
+        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+        format!("the copy was {} ms behind{cause}", view::lag_ms(progress))
+    });
     [
         Some(instance),
+        lag,
         progress.as_ref().and_then(view::gap),
         fence.map(str::to_owned),
+        progress.and_then(|it| it.fence_warning),
         events_note(migration),
     ]
     .into_iter()

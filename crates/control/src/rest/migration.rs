@@ -9,6 +9,7 @@ use auth::{Actor, forbidden};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
+use base::limits::DATABASES_MAX;
 use cluster::instances::{fit, settings};
 use cluster::migration::model::{Migration, MigrationChange, MigrationPhase};
 use cluster::migration::{inherit, orders, view};
@@ -79,6 +80,8 @@ async fn start(
         .map_err(|it| refusal(&app.controller, it))?;
     let instance = after.instances.get(&name).ok_or_else(|| no_instance(&name))?;
     survey.obstacles.extend(missing_database(instance, survey.last_db));
+    let omissions = inherit::omissions(&after, instance, &survey);
+    survey.plan.warnings.splice(..0, omissions);
     match survey.instance_keys {
         _ if request.no_settings => {}
         0 => commands.extend(
@@ -167,7 +170,14 @@ fn with_databases(
     if needed > DATABASES_DEFAULT
         && !create.params.keys().any(|name| name.eq_ignore_ascii_case(DATABASES))
     {
-        create.params.insert(DATABASES.to_owned(), needed.to_string());
+        let count = needed.min(DATABASES_MAX.into());
+        if count < needed {
+            survey.plan.warnings.push(format!(
+                "the old server has {needed} databases, and an instance at most {count}: \
+                 keys in database {count} and above cannot be copied, and --db leaves them out"
+            ));
+        }
+        create.params.insert(DATABASES.to_owned(), count.to_string());
         survey.plan.settings.push(DATABASES.to_owned());
     }
     create

@@ -183,7 +183,25 @@ impl Redaction {
             }
             Value::Bool(_) | Value::Number(_) => {}
             value if is_secret || name == USER_RULES => self.take(value),
+            Value::Object(server) if name == "from" || name == "source" => {
+                server.iter_mut().for_each(|(name, value)| self.hide_login(name, value));
+                self.hide(value);
+            }
             value => self.hide(value),
+        }
+    }
+
+    /// Hides a field of an old server that may hold a misplaced password: the user, or an address with more than a host and a port.
+    fn hide_login(&mut self, name: &str, value: &mut Value) {
+        match (name, &mut *value) {
+            (_, Value::Array(items)) => items.iter_mut().for_each(|it| self.hide_login(name, it)),
+            ("user", Value::String(text)) if !text.is_empty() => self.take(value),
+            ("addresses" | "sentinels" | "host", Value::String(text))
+                if text.contains(['@', '=', ' ']) =>
+            {
+                self.take(value);
+            }
+            _ => {}
         }
     }
 
@@ -257,6 +275,15 @@ mod tests {
         assert_eq!(redaction.details(body), expect.to_string());
         let result = without_quoted("modifier 'three': Syntax error".into(), &redaction.hidden);
         assert_eq!(result, "modifier (hidden): Syntax error");
+    }
+
+    #[test]
+    fn a_misplaced_password_of_an_old_server_is_hidden() {
+        let addresses =
+            ["old:1", "sesame@old:1", "redis://:sesame/x@old:1", "old:1,password=sesame"];
+        let body = json!({"from": {"addresses": addresses, "user": "sesame"}});
+        let details = Redaction::new(&routes::START_MIGRATION.route).details(body);
+        assert!(details.contains("old:1") && !details.contains("sesame"), "{details}");
     }
 
     #[test]

@@ -79,10 +79,11 @@ function startRequest(values) {
 }
 
 /** @param {Api.MigrationPlan} plan */
-const planText = ({ server, keys, data_bytes, settings, users, warnings }) => [
+const planText = ({ server, keys, data_bytes, costs = [], settings, users, warnings }) => [
   facts([
     ["Old server", server],
     ["Data", `${format.plural(keys, "key")}, ${format.bytes(data_bytes)}`],
+    costs.length > 0 && ["Cost for the old server", costs.join("; ")],
     ["Settings to take over", settings.join(", ") || "none"],
     ["Users to take over", users.join(", ") || "none"],
   ]),
@@ -146,6 +147,10 @@ export const change = (name, { bytes_per_second = 0, skip_unknown_types }) =>
       })),
   });
 
+/** @param {string} file */
+export const setAsideText = (file) =>
+  `The overwritten values are in ${file} on the host of the first shard's master, as commands for redis-cli --pipe.`;
+
 /** @param {string} name */
 export const compare = (name) =>
   ask("Compare both sides", {
@@ -165,7 +170,9 @@ export const compare = (name) =>
         migration.verify(name, { repair: repair === true }),
         (/** @type {Api.KeyComparison} */ found) => {
           const wrong = found.failed.count + (repair ? 0 : found.differing.count);
-          return wrong > 0 ? ["The sides differ", "look", format.plural(wrong, "key")] : "Both sides are equal.";
+          if (wrong > 0) return ["The sides differ", "look", format.plural(wrong, "key")];
+          const equal = "Both sides are equal.";
+          return found.set_aside ? [equal, "look", setAsideText(found.set_aside)] : equal;
         },
       ),
   });

@@ -40,7 +40,7 @@ const none = (name) =>
  * @param {string} name
  * @param {Api.MigrationStatus} status
  */
-function content(name, { from, stage, options, progress }) {
+function content(name, { from, stage, options, paused, progress }) {
   const isCutOver = stage === "cut-over";
   const buttons = [
     stage === "following" ? button("Cut over…", () => actions.cutover(name), { kind: "primary" }) : null,
@@ -51,6 +51,7 @@ function content(name, { from, stage, options, progress }) {
   ];
   const { dbs = [], keys = [], exclude = [] } = options.filter ?? {};
   const selected = [...dbs.map((db) => `database ${db}`), ...keys, ...exclude.map((pattern) => `not ${pattern}`)];
+  const lag = Math.max(progress?.lag_ms ?? 0, progress?.problem?.lasted_ms ?? 0);
   const rows = facts([
     ["Stage", badge(...STAGES[stage])],
     ["Selected", selected.join(", ") || "all keys"],
@@ -58,15 +59,22 @@ function content(name, { from, stage, options, progress }) {
       "Keys",
       `${format.count(progress.server_keys)} in the old server, ${format.count(progress.instance_keys)} here`,
     ],
-    progress && ["Behind", `${format.plural(progress.waiting, "changed key")}, ${format.duration(progress.lag_ms)}`],
+    progress && ["Behind", `${format.plural(progress.waiting, "changed key")}, ${format.duration(lag)}`],
     typeof progress?.scan_percent === "number" && [
       "Compared",
       h("progress", { max: 100, value: progress.scan_percent, "aria-label": "Keys that are compared" }),
     ],
   ]);
   const hasKeys = progress && progress.failed.count + progress.skipped.count + progress.comparison.differing.count > 0;
+  const file = progress?.comparison.set_aside;
+  const notes = [
+    progress?.problem?.text ?? paused,
+    progress?.warning,
+    progress?.fence_warning,
+    file && actions.setAsideText(file),
+  ];
   return [
-    progress?.problem ? note("look", h("p", null, prose(progress.problem.text))) : null,
+    ...notes.map((text) => (text ? note("look", h("p", null, prose(text))) : null)),
     section(`Migration from ${from}`, rows, { actions: may("operator") ? buttons : null, key: "migration" }),
     hasKeys ? part(Keys, { name }, `keys ${name}`) : null,
   ];
