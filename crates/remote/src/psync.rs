@@ -1,10 +1,15 @@
-//! The handshake of a replica with its master.
+//! The handshake of a replica with its master, and the transfer of an image.
 
 use crate::Connection;
 
 /// The largest offset at which a stream may begin. The rest is room for the stream's bytes.
 const OFFSET_MAX: u64 = u64::MAX / 2;
 const ID_DIGITS: usize = 40;
+/// The length of the mark after an image of unknown length.
+const MARK_BYTES: usize = 40;
+
+/// A master of Pollux sends a command that a replica may not know inside this script, which ignores the error.
+pub const TRY: &[u8] = b"redis.pcall(ARGV[1],KEYS[1],unpack(ARGV,2))";
 
 /// Names the formats that this replica reads. A master ignores or refuses the words that it does not know.
 pub fn announce(connection: &mut Connection) -> Result<(), String> {
@@ -35,6 +40,58 @@ impl Answer {
                 Some(Answer::Full { id, offset })
             }
             _ => None,
+        }
+    }
+}
+
+/// How the image after [`Answer::Full`] ends.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Framing {
+    Length(u64),
+    /// After this mark, the master is silent until the replica acknowledges.
+    Mark(Vec<u8>),
+}
+
+impl Framing {
+    pub fn read(master: &mut Connection) -> Result<Framing, String> {
+        let header = master.line()?;
+        let Some(length) = header.strip_prefix('$') else {
+            return Err(format!("the master sends '{header}' instead of an image"));
+        };
+        match length.strip_prefix("EOF:") {
+            Some(mark) if mark.len() == MARK_BYTES => Ok(Framing::Mark(mark.into())),
+            _ => {
+                length.parse().map(Framing::Length).map_err(|_| format!("'{header}' is no length"))
+            }
+        }
+    }
+
+    /// Hands the bytes of the image to `take`. The stream follows in the connection.
+    pub fn receive(
+        mut self,
+        master: &mut Connection,
+        take: &mut dyn FnMut(&[u8]) -> Result<(), String>,
+    ) -> Result<(), String> {
+        loop {
+            let input = master.unread();
+            let (count, trailer) = match &mut self {
+                Framing::Length(missing) => {
+                    let count = usize::try_from(*missing).unwrap_or(usize::MAX).min(input.len());
+                    *missing -= count as u64;
+                    (count, (*missing == 0).then_some(0))
+                }
+                // The last bytes may be the beginning of the mark.
+                Framing::Mark(mark) => (
+                    input.len().saturating_sub(MARK_BYTES),
+                    input.ends_with(mark).then_some(MARK_BYTES),
+                ),
+            };
+            take(&input[..count])?;
+            input.drain(..count + trailer.unwrap_or(0));
+            if trailer.is_some() {
+                return Ok(());
+            }
+            master.fill()?;
         }
     }
 }

@@ -272,6 +272,10 @@ pub(crate) fn notes_at_end(
         }
     };
     let fence = match migration.fence() {
+        // A user may have admitted the writers by hand.
+        Some(true) if migration.paused.is_some() => Some(
+            "the migration was paused. If the old server still refuses writes: CONFIG SET min-replicas-to-write 0",
+        ),
         Some(true) => Some(FENCED),
         _ => may_be_fenced(state, observed, name, now).then_some(UNCONFIRMED),
     };

@@ -36,11 +36,13 @@ pub(crate) fn adopt(cx: &mut NodeContext<'_>, told: &NodeSettings) -> Result<(),
         adopt_users(cx, told, &mut problems);
     }
     cx.node.env.remote_nodes.clone_from(&told.remote_nodes);
-    let reservation = &mut cx.command.keys.reservation;
+    let reservation = &cx.command.keys.reservation;
     if reservation.as_ref().map(|it| &it.ticket) != told.reservation.as_ref().map(|it| &it.ticket) {
         cx.node.front.close_where(|session| session.is_migrator);
+        // After a cutover, the way back joins the stream here.
+        cx.command.keys.stream_mut().select_anew();
     }
-    *reservation = told.reservation.clone().map(Box::new);
+    cx.command.keys.reservation = told.reservation.clone().map(Box::new);
     let instance = cx.node.instance.get_or_insert_default();
     instance.instance.clone_from(&told.instance);
     instance.endpoint = told.endpoint;

@@ -183,8 +183,11 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::State => return state(cx),
         Verb::TopKeys => return top_keys(cx),
         Verb::Metrics => return metrics(cx),
-        Verb::Client if words.len() == 1 => return migrator(cx, peer, words[0]),
-        Verb::Client => client(cx, peer, &words)?,
+        Verb::Client => match words[..] {
+            [ticket] => return migrator(cx, peer, ticket, false),
+            [ticket, b"STREAM"] => return migrator(cx, peer, ticket, true),
+            _ => client(cx, peer, &words)?,
+        },
         Verb::Sync => return sync(cx, peer, epoch, &words),
         Verb::Slots => return slots(cx, peer, &words),
         Verb::Serves => has_slots(cx, &words, Sharding::serves_all)?,
@@ -359,14 +362,14 @@ fn client(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), E
 }
 
 /// Only a master with a lease accepts a ticket: a node that was cut off may have an outdated ticket itself.
-fn migrator(cx: &mut NodeContext<'_>, peer: Peer, ticket: &[u8]) -> CmdResult {
+fn migrator(cx: &mut NodeContext<'_>, peer: Peer, ticket: &[u8], wants_stream: bool) -> CmdResult {
     let is_leased = replication(cx).has_lease(monotonic_clock());
     let reservation = cx.command.keys.reservation.as_ref();
     let reservation = reservation.filter(|it| is_leased && it.ticket.as_bytes() == ticket);
     let (order, is_source) = reservation.map(|it| (it.order, it.is_source)).ok_or(NO_TICKET)?;
     client(cx, peer, &[])?;
     cx.command.session.is_migrator = true;
-    if is_source {
+    if is_source || wants_stream {
         cx.command.keys.stream_mut().open();
     }
     cx.command.reply.integer(order.cast_signed());

@@ -21,13 +21,11 @@ use std::thread;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use net::{Stream, Wake};
-use remote::psync::{self, Answer};
+use remote::psync::{self, Answer, Framing};
 use remote::{Connection, Login, Signals};
 
 /// Said when an image begins to be the data.
 pub(super) const LOADING: &str = "MASTER <-> REPLICA sync: Loading DB in memory";
-/// Length of the mark behind an image of unknown length (bytes).
-const MARK_BYTES: usize = 40;
 
 /// Whom to ask for what.
 #[derive(Clone, Debug)]
@@ -210,65 +208,20 @@ impl Talk {
 
     /// The image, into its file.
     fn receive(&self, input: &mut Connection) -> Result<(), String> {
-        let header = input.line()?;
-        let Some(length) = header.strip_prefix('$') else {
-            return Err(format!("the master sends '{header}' instead of an image"));
-        };
+        let framing = Framing::read(input)?;
         if self.request.is_diskless {
             tracing::info!("{LOADING}");
         }
         let failed = |error: io::Error| format!("the image cannot be written: {error}");
         let mut file = create(&self.request.image).map_err(failed)?;
-        match length.strip_prefix("EOF:") {
-            Some(mark) if mark.len() == MARK_BYTES => {
-                self.until_mark(input, mark.as_bytes(), &mut file)?;
-            }
-            _ => {
-                let length = length.parse().map_err(|_| format!("'{header}' is no length"))?;
-                self.progress.total.store(length, Ordering::Relaxed);
-                self.bytes(input, length, &mut file)?;
-            }
+        if let Framing::Length(length) = framing {
+            self.progress.total.store(length, Ordering::Relaxed);
         }
+        framing.receive(input, &mut |bytes| {
+            self.progress.received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+            file.write_all(bytes).map_err(failed)
+        })?;
         file.sync_all().map_err(failed)
-    }
-
-    fn bytes(&self, input: &mut Connection, length: u64, file: &mut File) -> Result<(), String> {
-        let mut missing = length;
-        while missing > 0 {
-            if input.unread().is_empty() {
-                input.fill()?;
-            }
-            let count = usize::try_from(missing).unwrap_or(usize::MAX).min(input.unread().len());
-            self.write(file, &input.unread()[..count])?;
-            input.unread().drain(..count);
-            missing -= count as u64;
-        }
-        Ok(())
-    }
-
-    /// Up to the mark, behind which the master says nothing until it hears of us.
-    fn until_mark(
-        &self,
-        input: &mut Connection,
-        mark: &[u8],
-        file: &mut File,
-    ) -> Result<(), String> {
-        while !input.unread().ends_with(mark) {
-            // What may be the beginning of the mark stays.
-            let count = input.unread().len().saturating_sub(MARK_BYTES);
-            self.write(file, &input.unread()[..count])?;
-            input.unread().drain(..count);
-            input.fill()?;
-        }
-        let count = input.unread().len() - MARK_BYTES;
-        self.write(file, &input.unread()[..count])?;
-        input.unread().clear();
-        Ok(())
-    }
-
-    fn write(&self, file: &mut File, bytes: &[u8]) -> Result<(), String> {
-        self.progress.received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        file.write_all(bytes).map_err(|error| format!("the image cannot be written: {error}"))
     }
 }
 

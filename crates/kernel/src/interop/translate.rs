@@ -8,6 +8,7 @@ mod stream;
 
 use base::number::format_double;
 use base::{Times, UnixMs};
+use remote::psync::TRY;
 use store::{Db, Entry, Outcome, Value};
 use wire::effect::{Effect, End, Expiry};
 use wire::listpack::Needle;
@@ -136,9 +137,7 @@ pub(super) fn effect(
     1
 }
 
-/// Runs a command that the replica may not know, and passes over its error.
-const TRY: &[u8] = b"redis.pcall(ARGV[1],KEYS[1],unpack(ARGV,2))";
-/// Fields of one such command: what `unpack` can hand over has a bound.
+/// Fields of one command in [`TRY`]: what `unpack` can hand over has a bound.
 const FIELDS_MAX: usize = 1000;
 
 /// Before 7.4 Redis knows no deadlines of fields. A replica that is older holds such fields without one, until the master

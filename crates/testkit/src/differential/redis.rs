@@ -46,6 +46,11 @@ impl RedisServer {
         RedisServer::launch(dir, &OWN_WORDS.map(str::to_owned))
     }
 
+    /// Starts a server with this configuration file.
+    pub fn start_with_file(conf: &Path) -> io::Result<RedisServer> {
+        RedisServer::launch(tempfile::tempdir()?, &[conf.to_string_lossy().into_owned()])
+    }
+
     /// Starts a Redis Sentinel that watches the master at `ip:port` by this name.
     pub fn start_sentinel(name: &str, master: &str) -> io::Result<RedisServer> {
         let dir = tempfile::tempdir()?;

@@ -20,11 +20,11 @@ const ANSWER: Duration = Duration::from_secs(60);
 /// The most arrays inside arrays in a reply to a [`Link`].
 const REPLY_DEPTH_MAX: usize = 4;
 
-/// Returns the connection, and the reply to `POLLUX CLIENT`. `ticket`: that of a migration.
+/// Returns the connection, and the reply to `POLLUX CLIENT`. Only a migration has `arguments`.
 pub(crate) fn connect(
     node: &TargetNode,
     (cluster, access): (ClusterId, &NodeAccess),
-    ticket: Option<&str>,
+    arguments: &[&str],
     signals: &Arc<Signals>,
 ) -> Result<(Connection, Response), String> {
     let open = || {
@@ -54,7 +54,7 @@ pub(crate) fn connect(
         );
         let greeting = accepted(connection.call(&hello.words())?)?;
         check_node(&greeting, node.node).map_err(|found| format!("it is {found}"))?;
-        let reply = accepted(connection.call(&Verb::Client.words(ticket))?)?;
+        let reply = accepted(connection.call(&Verb::Client.words(arguments))?)?;
         Ok((connection, reply))
     };
     open().map_err(|why: String| format!("cannot reach {} at {}: {why}", node.node, node.address))
@@ -78,7 +78,7 @@ impl Link {
         cluster: ClusterId,
         access: &NodeAccess,
     ) -> Result<Link, TransferError> {
-        let (connection, _) = connect(node, (cluster, access), None, &Arc::default())
+        let (connection, _) = connect(node, (cluster, access), &[], &Arc::default())
             .map_err(TransferError::Refused)?;
         Ok(Link::new(format!("{} at {}", node.node, node.address), connection))
     }

@@ -4,6 +4,8 @@
 //!   APPEND, RPUSH, SADD, HSET, ZADD --> another key of the same slot --> MULTI, its expiry, RENAME, EXEC
 //! ```
 
+mod stream;
+
 use base::{Slot, Times, UnixMs};
 use store::{Graveyard, Hash, Rng, Store as Data, StringRef, Value, digest};
 use wire::effect::{Effect, End};
@@ -28,38 +30,59 @@ pub(crate) type Call<'c, E> = dyn FnMut(&[&[u8]]) -> Result<Response, E> + 'c;
 /// A value that was read in parts.
 pub(crate) struct Fetched(Data);
 
+/// The number of elements in the next part, which follows from the size of the last part.
+#[derive(Clone, Copy)]
+struct Pace {
+    bytes: usize,
+    count: usize,
+}
+
+impl Pace {
+    fn adapt(&mut self, part: &Response) {
+        let fitting = self.count * self.bytes / bytes_of(part);
+        self.count = fitting.clamp(1, PART_COUNT.min(self.count * 8));
+    }
+}
+
+/// About the size of a reply on the network.
+pub(crate) fn bytes_of(reply: &Response) -> usize {
+    8 + match reply {
+        Response::Array(items) => items.iter().map(bytes_of).sum(),
+        reply => reply.as_bytes().map_or(0, <[u8]>::len),
+    }
+}
+
 /// The digest of a value that a node has. `None`: it has none.
 pub(super) fn fetch(link: &mut Link, key: &[u8]) -> Result<Option<u64>, TransferError> {
     let kind = link.call(&[b"TYPE", key])?;
-    Ok(
-        match Fetched::read(
-            &mut |words| link.call(words),
-            kind.as_bytes().unwrap_or_default(),
-            key,
-        )? {
-            Some(fetched) => fetched.value().map(digest::of_value),
-            // A stream comes as a whole.
-            None => link.call(&[b"DUMP", key])?.as_bytes().and_then(of_payload),
-        },
-    )
+    let kind = kind.as_bytes().unwrap_or_default();
+    // The digest of a stream covers details that only DUMP tells.
+    if kind == b"stream" {
+        return Ok(link.call(&[b"DUMP", key])?.as_bytes().and_then(of_payload));
+    }
+    let fetched = Fetched::read(&mut |words| link.call(words), kind, key, PART_BYTES)?;
+    Ok(fetched.and_then(|it| it.value().map(digest::of_value)))
 }
 
 impl Fetched {
-    /// `kind`: the reply of TYPE. `None`: a value of this type cannot be read in parts.
+    /// `kind`: the reply of TYPE. `part_bytes`: about the largest reply. `None`: the type is unknown.
     pub(crate) fn read<E>(
         call: &mut Call<'_, E>,
         kind: &[u8],
         key: &[u8],
+        part_bytes: usize,
     ) -> Result<Option<Fetched>, E> {
+        let pace = Pace { bytes: part_bytes.min(PART_BYTES), count: 1 };
         let mut data = Data::new(1, Graveyard::immediate(), Rng::new(1));
         match kind {
-            b"string" => fetch_string(call, key, &mut data)?,
-            b"list" => fetch_list(call, key, &mut data)?,
-            b"set" => scan(call, b"SSCAN", key, |_, members| {
+            b"string" => fetch_string(call, key, pace.bytes, &mut data)?,
+            b"list" => fetch_list(call, key, pace, &mut data)?,
+            b"stream" => stream::fetch(call, key, pace, &mut data)?,
+            b"set" => scan(call, b"SSCAN", key, pace, |_, members| {
                 add(&mut data, &Effect::SetAdd { key: KEY, members: members.to_vec() });
                 Ok(())
             })?,
-            b"zset" => scan(call, b"ZSCAN", key, |_, pairs| {
+            b"zset" => scan(call, b"ZSCAN", key, pace, |_, pairs| {
                 let score = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<f64>().ok();
                 let (pairs, _) = pairs.as_chunks::<2>();
                 let members = pairs
@@ -69,7 +92,7 @@ impl Fetched {
                 add(&mut data, &Effect::ZsetAdd { key: KEY, members });
                 Ok(())
             })?,
-            b"hash" => scan(call, b"HSCAN", key, |call, pairs| {
+            b"hash" => scan(call, b"HSCAN", key, pace, |call, pairs| {
                 add(&mut data, &Effect::HashSet { key: KEY, pairs: pairs.to_vec() });
                 fetch_deadlines(call, key, pairs, &mut data)
             })?,
@@ -89,35 +112,47 @@ fn add(data: &mut Data, effect: &Effect<'_>) {
     let _ = data.apply(0, effect);
 }
 
-fn fetch_string<E>(call: &mut Call<'_, E>, key: &[u8], data: &mut Data) -> Result<(), E> {
+fn fetch_string<E>(
+    call: &mut Call<'_, E>,
+    key: &[u8],
+    part_bytes: usize,
+    data: &mut Data,
+) -> Result<(), E> {
     let mut offset = 0;
     loop {
-        let (from, to) = (offset.to_string(), (offset + PART_BYTES - 1).to_string());
+        let (from, to) = (offset.to_string(), (offset + part_bytes - 1).to_string());
         let part = call(&[b"GETRANGE", key, from.as_bytes(), to.as_bytes()])?;
         let part = part.as_bytes().unwrap_or_default();
         add(data, &Effect::Append { key: KEY, value: part });
-        if part.len() < PART_BYTES {
+        if part.len() < part_bytes {
             return Ok(());
         }
         offset += part.len();
     }
 }
 
-fn fetch_list<E>(call: &mut Call<'_, E>, key: &[u8], data: &mut Data) -> Result<(), E> {
+fn fetch_list<E>(
+    call: &mut Call<'_, E>,
+    key: &[u8],
+    mut pace: Pace,
+    data: &mut Data,
+) -> Result<(), E> {
     let mut offset = 0;
     loop {
-        let (from, to) = (offset.to_string(), (offset + PART_COUNT - 1).to_string());
+        let (from, to) = (offset.to_string(), (offset + pace.count - 1).to_string());
         let part = call(&[b"LRANGE", key, from.as_bytes(), to.as_bytes()])?;
         let values = texts(&part);
         if values.is_empty() {
             return Ok(());
         }
-        offset += values.len();
+        let count = values.len();
+        offset += count;
         add(data, &Effect::ListPush { key: KEY, end: End::Tail, values });
         // A list that keeps growing would never return an empty part.
-        if offset % PART_COUNT != 0 {
+        if count < pace.count {
             return Ok(());
         }
+        pace.adapt(&part);
     }
 }
 
@@ -126,11 +161,13 @@ fn scan<E>(
     call: &mut Call<'_, E>,
     command: &[u8],
     key: &[u8],
+    mut pace: Pace,
     mut each: impl FnMut(&mut Call<'_, E>, &[&[u8]]) -> Result<(), E>,
 ) -> Result<(), E> {
-    let (mut cursor, count) = (b"0".to_vec(), PART_COUNT.to_string());
+    let mut cursor = b"0".to_vec();
     loop {
-        let answer = call(&[command, key, &cursor, b"COUNT", count.as_bytes()])?;
+        let answer = call(&[command, key, &cursor, b"COUNT", pace.count.to_string().as_bytes()])?;
+        pace.adapt(&answer);
         let Response::Array(answer) = answer else { return Ok(()) };
         let [next, elements] = &answer[..] else { return Ok(()) };
         let elements = texts(elements);

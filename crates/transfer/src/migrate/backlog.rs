@@ -1,19 +1,21 @@
 //! The work that is left, as of a position in each feed. An older backlog stays valid, so its file may lag.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use base::UnixMs;
+use remote::Info;
 use serde::{Deserialize, Serialize};
 
 use super::Key;
+use super::ownership::Acquaintance;
 use super::scan::Scan;
 
 /// The most memory of a set of keys. A scan finds the keys that did not fit.
 const SET_BYTES_MAX: usize = 128 << 20;
 /// The memory of a key in a set, besides its name.
 const KEY_BYTES: usize = 64;
-/// A larger backlog is not saved.
+/// A larger set is not saved, and a scan takes its place.
 const SAVED_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -48,13 +50,8 @@ impl KeySet {
         self.keys.len()
     }
 
-    /// The keys after `last`, in order.
-    pub(super) fn after(&self, last: Option<&Key>) -> impl Iterator<Item = &Key> {
-        self.keys.range((last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
-    }
-
-    pub(super) fn into_keys(self) -> impl Iterator<Item = Key> {
-        self.keys.into_iter()
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &Key> {
+        self.keys.iter()
     }
 }
 
@@ -67,11 +64,37 @@ pub(super) struct Position {
     pub(super) db: Option<u16>,
 }
 
+impl Position {
+    pub(super) fn end_of(info: &Info) -> Result<Position, String> {
+        // Before Redis 4, the history has the ID of the process.
+        let history = info.field("master_replid").or(info.field("run_id"));
+        let offset = info.number("master_repl_offset").filter(|it| i64::try_from(*it).is_ok());
+        let offset = offset.ok_or("INFO tells no replication offset")?;
+        Ok(Position { history: history.unwrap_or_default().to_owned(), offset, db: None })
+    }
+}
+
+/// Both sides were equal at these positions of the receiving side. After the switch, the copy continues there without a scan.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Turn {
+    pub(super) was_cut_over: bool,
+    /// The part of [`Backlog::context`] after the ticket.
+    pub(super) masters: String,
+    pub(super) positions: Vec<Position>,
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Backlog {
     /// The ticket, the masters of both sides, and the steps of their clocks. If any of these changes, a scan is needed.
     pub(super) context: String,
+    /// Empty until the snapshots are loaded.
     pub(super) positions: Vec<Position>,
+    /// No command after the positions was replayed. A saved backlog cannot know that.
+    #[serde(skip)]
+    pub(super) is_current: bool,
+    #[serde(skip)]
+    pub(super) turn: Option<Turn>,
     pub(super) keys: KeySet,
     /// The scan that copies the keys that differ.
     pub(super) scan: Option<Scan>,
@@ -81,6 +104,13 @@ pub(super) struct Backlog {
     pub(super) is_inexact: bool,
     /// The first keys of unknown types, each with its type.
     pub(super) skipped: BTreeSet<(Key, String)>,
+    /// Every older change is copied.
+    pub(super) copied_until: Option<UnixMs>,
+    pub(super) acquaintance: Acquaintance,
+    pub(super) is_paused: bool,
+    /// Until the scan ends, each value that differs is saved in this file before it is overwritten.
+    pub(super) aside: Option<PathBuf>,
+    pub(super) last_aside: Option<PathBuf>,
 }
 
 impl Backlog {
@@ -89,13 +119,27 @@ impl Backlog {
         std::fs::read(file).ok().and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
     }
 
-    pub(super) fn save(&self, file: &Path) {
-        if self.keys.bytes <= SAVED_BYTES_MAX {
-            let json = serde_json::to_vec(self).expect("a backlog is plain data");
-            if let Err(error) = base::file::replace(file, &json) {
-                tracing::debug!(%error, "the position of the migration was not saved");
-            }
+    pub(super) fn save(&mut self, file: &Path) {
+        let unsaved = (self.keys.bytes > SAVED_BYTES_MAX).then(|| {
+            (std::mem::take(&mut self.keys), std::mem::replace(&mut self.needs_scan, true))
+        });
+        let json = serde_json::to_vec(self).map_err(std::io::Error::other);
+        if let Some(unsaved) = unsaved {
+            (self.keys, self.needs_scan) = unsaved;
         }
+        if let Err(error) = json.and_then(|json| base::file::replace(file, &json)) {
+            tracing::debug!(%error, "the position of the migration was not saved");
+        }
+    }
+
+    /// Replaces the work that is left by a scan of all keys.
+    pub(super) fn begin_anew(&mut self, is_inexact: bool) {
+        (self.positions, self.keys, self.scan, self.skipped) = Default::default();
+        (self.needs_scan, self.is_inexact, self.is_current) = (true, is_inexact, true);
+    }
+
+    pub(super) fn has(&self, db: u16, key: &[u8]) -> bool {
+        self.keys.len() > 0 && self.keys.contains(&(db, key.to_vec()))
     }
 
     pub(super) fn add(&mut self, key: Key) {

@@ -8,10 +8,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use api::{MigrationMaster, MigrationProblem, MigrationProgress, MigrationWork};
+use base::UnixMs;
+use base::clock::unix_ms;
 use remote::{Connection, Signals};
 use wire::resp::response::Response;
 
 use super::Halt;
+use super::backlog::Backlog;
+use super::libraries::Libraries;
+use super::side::Side;
 use crate::keys::link;
 
 /// How long an order may take to reach a node, after it has reached this process.
@@ -23,6 +28,8 @@ const ORDER_POLL: Duration = Duration::from_millis(10);
 pub(super) struct Context<'o> {
     pub(super) work: MigrationWork,
     pub(super) progress: MigrationProgress,
+    libraries: Libraries,
+    started_at: UnixMs,
     orders: Receiver<MigrationWork>,
     output: &'o mut dyn Write,
     /// The first and the last failure in a row of sessions that did not reach their goal.
@@ -35,7 +42,17 @@ impl<'o> Context<'o> {
         orders: Receiver<MigrationWork>,
         output: &'o mut dyn Write,
     ) -> Context<'o> {
-        Context { work, progress: MigrationProgress::default(), orders, output, failures: None }
+        let (progress, libraries, failures) = Default::default();
+        Context { work, progress, libraries, started_at: unix_ms(), orders, output, failures }
+    }
+
+    pub(super) fn copy_libraries(&mut self, from: &mut Side, to: &mut Side) -> Result<(), String> {
+        self.libraries.copy(from, to, &self.work.order.options.filter)
+    }
+
+    /// Every older change is copied, or was made before this process knew of the migration.
+    pub(super) fn copied_until(&self, backlog: &Backlog) -> UnixMs {
+        backlog.copied_until.unwrap_or(self.started_at)
     }
 
     /// Takes the newest order. Fails if that order has another number.
@@ -45,7 +62,10 @@ impl<'o> Context<'o> {
         if former.order.number == self.work.order.number { Ok(()) } else { Err(Halt::Reordered) }
     }
 
-    pub(super) fn report(&mut self) {
+    pub(super) fn report(&mut self, backlog: &Backlog) {
+        self.progress.lag_ms = unix_ms().0.saturating_sub(self.copied_until(backlog).0);
+        self.progress.comparison.set_aside =
+            backlog.last_aside.as_ref().map(|file| file.display().to_string());
         let json = serde_json::to_string(&self.progress).expect("progress is plain data");
         // A failed write means that the agent has exited. Standard input is then closed too, which ends this process.
         let _ = writeln!(self.output, "{json}").and_then(|()| self.output.flush());
@@ -72,7 +92,6 @@ impl<'o> Context<'o> {
             let lasted_ms = first.elapsed().as_millis() as u64;
             self.progress.problem = Some(MigrationProblem { text, lasted_ms, refused_order });
         }
-        self.report();
     }
 
     /// Returns the connection, and the number of the master's newest order.
@@ -82,10 +101,21 @@ impl<'o> Context<'o> {
         signals: &Arc<Signals>,
     ) -> Result<(Connection, u64), String> {
         let MigrationWork { cluster, access, order, .. } = &self.work;
-        match link::connect(&master.node, (*cluster, access), Some(&order.ticket), signals)? {
+        match link::connect(&master.node, (*cluster, access), &[&order.ticket], signals)? {
             (connection, Response::Integer(number)) => Ok((connection, number.cast_unsigned())),
             _ => Err(format!("{} does not name its order", master.node.node)),
         }
+    }
+
+    /// Makes the master keep a replication stream. A node of 0.4.0 refuses that.
+    pub(super) fn open_stream(
+        &self,
+        master: &MigrationMaster,
+        signals: &Arc<Signals>,
+    ) -> Result<(), String> {
+        let MigrationWork { cluster, access, order, .. } = &self.work;
+        link::connect(&master.node, (*cluster, access), &[&order.ticket, "STREAM"], signals)
+            .map(drop)
     }
 
     /// Waits until the master has the order of this process. Fails if the master has a newer order.

@@ -1,18 +1,17 @@
-//! Compares and copies batches of keys.
+//! Compares values with their copies, and writes the values that differ.
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use base::UnixMs;
 use base::clock::unix_ms;
-use wire::resp::response::Response;
 
-use super::Key;
 use super::backlog::Backlog;
-use super::read::{self, Found, shortened};
-use super::scan::Page;
-use super::side::{Request, Side, command, first_error};
+use super::read::{self, Found, SizedKey, shortened};
+use super::side::{Request, Side, bytes_of_command, first_error};
 use super::value::{Difference, Item, commands};
+use super::{Key, aside};
 use crate::keys::parts::draft_name;
 
 /// The most skipped keys that are remembered.
@@ -20,7 +19,9 @@ const SKIPPED_COUNT_MAX: usize = 10_000;
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// After its copy, a large key rests this many times as long as the copy took. That bounds the load from a busy large key.
 const REST_FACTOR: u32 = 20;
-const REST_MIN: Duration = Duration::from_secs(1);
+/// Any key also rests for as long as its size takes at this rate, but not for longer than [`REST_BY_SIZE_MAX`].
+const REST_BYTES_PER_MS: usize = 128;
+const REST_BY_SIZE_MAX: Duration = Duration::from_secs(2);
 /// A transaction ends after about this much data.
 const TRANSACTION_BYTES: usize = 512 << 10;
 
@@ -34,10 +35,28 @@ pub(super) enum Mode {
     Compare,
 }
 
-/// Empty after [`Mode::Copy`].
+/// A value of the sending side.
+pub(super) struct Original<'k> {
+    pub(super) sized: SizedKey<'k>,
+    pub(super) found: Found,
+    /// A change may have come during the read.
+    pub(super) has_changed: bool,
+}
+
+/// A key, and the value that its copy should have.
+type Wanted<'a> = (SizedKey<'a>, Option<&'a Item>);
+
+#[derive(Debug)]
+struct Rest {
+    until: Instant,
+    /// The copy has every older change. Known once a round has left the key in the backlog.
+    stale_since: Option<UnixMs>,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Compared {
     pub(super) equal: u64,
+    pub(super) changing: u64,
     pub(super) differing: Vec<(Key, Difference)>,
 }
 
@@ -56,8 +75,8 @@ pub(super) struct Copier {
     pub(super) failed: BTreeMap<Key, Rc<str>>,
     /// Many keys fail for the same reason, and share the text.
     last_reason: Rc<str>,
-    /// Large keys and failed keys, each with the time of its next copy.
-    pub(super) resting: HashMap<Key, Instant>,
+    /// Keys that were copied a moment ago, and keys that have failed.
+    resting: HashMap<Key, Rest>,
 }
 
 impl Copier {
@@ -76,69 +95,92 @@ impl Copier {
         }
     }
 
-    /// Leaves out the keys that are in the backlog. Of the receiving side, only keys that the sending side lacks are examined.
-    pub(super) fn process_page(
-        &mut self,
-        backlog: &mut Backlog,
-        page: &Page,
-        mode: Mode,
-    ) -> Result<Compared, String> {
-        let keys = page.keys.iter().filter(|key| !backlog.keys.contains(&(page.db, key.to_vec())));
-        let mut keys: Vec<&[u8]> = keys.map(Vec::as_slice).collect();
-        if page.is_copy && self.from.select(page.db)? {
-            let mut replies =
-                self.from.ask(&keys, |key| vec![command(&[b"EXISTS", key])])?.into_iter();
-            keys.retain(|_| replies.next().is_none_or(|it| it != [Response::Integer(1)]));
+    pub(super) fn is_resting(&self, key: &Key, now: Instant) -> bool {
+        self.resting.get(key).is_some_and(|rest| rest.until > now)
+    }
+
+    pub(super) fn end_rests(&mut self) {
+        let now = Instant::now();
+        self.resting.values_mut().for_each(|rest| rest.until = now);
+    }
+
+    /// Delays the next copy of a key whose read began at `begun`.
+    pub(super) fn rest(&mut self, key: &Key, bytes: usize, begun: Instant, is_written: bool) {
+        let by_size = Duration::from_millis((bytes / REST_BYTES_PER_MS) as u64);
+        let factor = if self.from.room.is_large(bytes) { REST_FACTOR } else { 0 };
+        if is_written {
+            self.resting.remove(key);
         }
-        self.process(backlog, page.db, &keys, mode)
+        self.delay(key, by_size.min(REST_BY_SIZE_MAX).max(begun.elapsed() * factor));
+    }
+
+    fn delay(&mut self, key: &Key, pause: Duration) {
+        let until = Instant::now() + pause;
+        self.resting.entry(key.clone()).or_insert(Rest { until, stale_since: None }).until = until;
+    }
+
+    /// At the end of a round. `covered`: the time that the round before has covered.
+    /// Returns the time of the oldest change that a rest holds back.
+    pub(super) fn age_rests(&mut self, backlog: &Backlog, covered: UnixMs) -> Option<UnixMs> {
+        let now = Instant::now();
+        self.resting.retain(|key, rest| {
+            rest.stale_since =
+                backlog.keys.contains(key).then(|| rest.stale_since.unwrap_or(covered));
+            rest.stale_since.is_some() || rest.until > now
+        });
+        self.resting.values().filter_map(|rest| rest.stale_since).min()
     }
 
     pub(super) fn process(
         &mut self,
         backlog: &mut Backlog,
         db: u16,
-        keys: &[&[u8]],
+        originals: &[Original<'_>],
         mode: Mode,
-    ) -> Result<Compared, String> {
-        let originals = read::batch(&mut self.from, db, keys)?;
-        let mut copies =
-            read::batch(&mut self.to, db, if mode == Mode::Copy { &[] } else { keys })?.into_iter();
-        let (mut compared, mut small) = (Compared::default(), Vec::new());
-        for (&name, original) in keys.iter().zip(originals) {
-            let (key, copy) = ((db, name.to_vec()), copies.next());
-            let (is_large, begun) = (original.is_none(), Instant::now());
+        compared: &mut Compared,
+    ) -> Result<(), String> {
+        let mut wanted = Vec::new();
+        for Original { sized, found, .. } in originals {
+            let key = (db, sized.key.to_vec());
             self.failed.remove(&key);
-            let original = original.map_or_else(|| read::single(&mut self.from, name), Ok)?;
-            let Some(original) = self.accept(backlog, &key, original) else { continue };
-            if let Some(copy) = copy {
-                let copy = self.complete(name, copy)?;
-                let found = difference(original.as_ref(), &copy);
+            wanted.extend(self.accept(backlog, &key, found).map(|item| (*sized, item)));
+        }
+        if mode != Mode::Copy {
+            let (mut differing, mut overwritten) = (Vec::new(), Vec::new());
+            self.each_copy(db, &wanted, |(sized, original), copy| {
+                let found = difference(original, &copy);
                 match found {
-                    Some(found) => compared.differing.push((key.clone(), found)),
+                    Some(found) => compared.differing.push(((db, sized.key.to_vec()), found)),
                     None => compared.equal += u64::from(original.is_some()),
                 }
                 // A key that expires soon is no finding if a side lacks it, but it may be a lock, and must be copied.
                 let is_one_sided =
                     matches!(&copy, Found::Value(copy) if copy.is_some() != original.is_some());
-                if mode == Mode::Compare || found.is_none() && !is_one_sided {
-                    continue;
+                if mode == Mode::Repair && (found.is_some() || is_one_sided) {
+                    differing.push((sized, original));
+                    if let (Found::Value(Some(copy)), Some(_)) = (copy, &backlog.aside) {
+                        overwritten.push((sized.key, copy));
+                    }
                 }
+            })?;
+            if let Some(file) = backlog.aside.as_ref().filter(|_| !overwritten.is_empty()) {
+                aside::append(file, db, &overwritten)?;
             }
-            if is_large {
-                self.write(backlog, db, &[(name, original)])?;
-                self.resting
-                    .insert(key, Instant::now() + (begun.elapsed() * REST_FACTOR).max(REST_MIN));
-            } else {
-                small.push((name, original));
-            }
+            wanted = differing;
         }
-        self.write(backlog, db, &small).map(|()| compared)
+        self.write(backlog, db, &wanted)
     }
 
-    /// The value that the receiving side should have. `None`: the key has failed.
-    fn accept(&mut self, backlog: &mut Backlog, key: &Key, found: Found) -> Option<Option<Item>> {
+    /// The value that the receiving side should have. `None`: the key cannot be copied now.
+    fn accept<'f>(
+        &mut self,
+        backlog: &mut Backlog,
+        key: &Key,
+        found: &'f Found,
+    ) -> Option<Option<&'f Item>> {
         let why = match found {
-            Found::Value(item) => return Some(item),
+            Found::Value(item) => return Some(item.as_ref()),
+            Found::Torn => return None,
             Found::UnknownType(kind) if self.skips_unknown_types => {
                 if backlog.skipped.len() < SKIPPED_COUNT_MAX
                     && backlog.skipped.insert((key.clone(), kind.clone()))
@@ -148,44 +190,59 @@ impl Copier {
                 return Some(None);
             }
             Found::UnknownType(kind) => format!("Pollux lacks the type {kind}"),
-            Found::Refused(why) => why,
+            Found::Refused(why) => why.clone(),
         };
         self.fail(backlog, key.clone(), &why);
         None
     }
 
-    /// Reads a key of the receiving side that [`read::batch`] has left out.
-    fn complete(&mut self, key: &[u8], copy: Option<Found>) -> Result<Found, String> {
-        copy.map_or_else(|| read::single(&mut self.to, key), Ok)
+    /// Reads the keys from the receiving side, which nobody else changes.
+    fn each_copy<'w>(
+        &mut self,
+        db: u16,
+        wanted: &[Wanted<'w>],
+        mut each: impl FnMut(Wanted<'w>, Found),
+    ) -> Result<(), String> {
+        let by_name: HashMap<_, _> = wanted.iter().map(|it| (it.0.key, *it)).collect();
+        let (names, room) = (Vec::from_iter(wanted.iter().map(|it| it.0.key)), self.to.room);
+        let (batches, mut singles) = read::plan(&mut self.to, db, &names, room)?;
+        for batch in batches {
+            let names = Vec::from_iter(batch.iter().map(|it| it.key));
+            for (sized, copy) in batch.iter().zip(read::dumps(&mut self.to, db, &names)?.0) {
+                match copy {
+                    Some(copy) => each(by_name[sized.key], copy),
+                    None => singles.push(*sized),
+                }
+            }
+        }
+        for SizedKey { key, .. } in singles {
+            each(by_name[key], read::in_parts(&mut self.to, key)?);
+        }
+        Ok(())
     }
 
     fn write(
         &mut self,
         backlog: &mut Backlog,
         db: u16,
-        items: &[(&[u8], Option<Item>)],
+        items: &[Wanted<'_>],
     ) -> Result<(), String> {
         if !self.to.select(db)? {
             let why = format!("the receiving side has no database {db}");
             let present = items.iter().filter(|(_, item)| item.is_some());
-            present.for_each(|(key, _)| self.fail(backlog, (db, key.to_vec()), &why));
+            present.for_each(|(it, _)| self.fail(backlog, (db, it.key.to_vec()), &why));
             return Ok(());
         }
         let mut requests = Vec::new();
-        for (key, item) in items {
+        for &(SizedKey { key, bytes: size }, item) in items {
             let (mut words, mut bytes) = (Vec::new(), 0);
             let draft = item
-                .as_ref()
-                .filter(|it| self.uses_drafts && it.is_in_parts())
+                .filter(|_| self.uses_drafts && self.to.room.is_large(size))
                 .map(|_| draft_name(self.to.grouping.slot_of(key)));
-            for command in commands(key, draft.as_deref(), item.as_ref(), self.to.version) {
-                if bytes >= TRANSACTION_BYTES {
+            for command in commands(key, draft.as_deref(), item, self.to.version) {
+                if bytes >= TRANSACTION_BYTES.min(self.to.room.batch_bytes()) {
                     // The next part is sent later, because a redirect would change the order of the parts.
-                    requests.push(Request {
-                        key,
-                        commands: std::mem::take(&mut words),
-                        is_write: true,
-                    });
+                    requests.push(Request { key, commands: std::mem::take(&mut words) });
                     self.send(backlog, db, &std::mem::take(&mut requests))?;
                     if let Some(draft) = &draft
                         && self.failed.contains_key(&(db, key.to_vec()))
@@ -195,25 +252,24 @@ impl Copier {
                     }
                     bytes = 0;
                 }
-                bytes +=
-                    command.iter().map(|word| word.len() + size_of::<Vec<u8>>()).sum::<usize>();
+                bytes += bytes_of_command(&command);
                 words.push(command);
             }
-            requests.push(Request { key, commands: words, is_write: true });
+            requests.push(Request { key, commands: words });
         }
         self.send(backlog, db, &requests)?;
         self.copied += items.len() as u64;
         if self.reads_back {
-            let copies =
-                read::batch(&mut self.to, db, &Vec::from_iter(items.iter().map(|it| it.0)))?;
-            for ((key, item), copy) in items.iter().zip(copies) {
-                if let Some(found) = difference(item.as_ref(), &self.complete(key, copy)?) {
-                    self.fail(
-                        backlog,
-                        (db, key.to_vec()),
-                        &format!("after the copy, {}", found.text()),
-                    );
-                }
+            let mut wrong = Vec::new();
+            self.each_copy(db, items, |(sized, item), copy| {
+                wrong.extend(difference(item, &copy).map(|found| (sized.key, found)));
+            })?;
+            for (key, found) in wrong {
+                self.fail(
+                    backlog,
+                    (db, key.to_vec()),
+                    &format!("after the copy, {}", found.text()),
+                );
             }
         }
         Ok(())
@@ -225,7 +281,7 @@ impl Copier {
         db: u16,
         requests: &[Request<'_>],
     ) -> Result<(), String> {
-        for (request, replies) in requests.iter().zip(self.to.run(requests)?) {
+        for (request, replies) in requests.iter().zip(self.to.write(requests)?) {
             if let Some(why) = first_error(&replies) {
                 let why = match why.contains("nknown")
                     && request.commands.iter().any(|it| it[0] == b"HPEXPIREAT")
@@ -246,7 +302,7 @@ impl Copier {
             if *self.last_reason != *why {
                 self.last_reason = why.into();
             }
-            self.resting.insert(key.clone(), Instant::now() + RETRY_AFTER);
+            self.delay(&key, RETRY_AFTER);
             self.failed.entry(key).or_insert_with(|| Rc::clone(&self.last_reason));
         }
     }
@@ -256,6 +312,8 @@ fn difference(original: Option<&Item>, copy: &Found) -> Option<Difference> {
     match copy {
         Found::Value(copy) => Difference::of(original, copy.as_ref(), unix_ms()),
         // The old server keeps the keys that the instance could not take.
-        Found::UnknownType(_) | Found::Refused(_) => original.map(|_| Difference::Type),
+        Found::UnknownType(_) | Found::Refused(_) | Found::Torn => {
+            original.map(|_| Difference::Type)
+        }
     }
 }

@@ -1,266 +1,248 @@
-//! Learns which keys change: a thread for each master reads its replication stream, or its keyspace events.
+//! The changes of one master: its replication stream, which may begin with a snapshot, or its keyspace events.
 //!
-//! A feed joins the stream at its present end, so the master writes no image. The thread only collects names, so the
-//! master's buffer stays small however slow the copying is.
+//! ```text
+//!   master --socket--> thread --> spool --fill--> input --next--> commands
+//! ```
+//!
+//! The thread only stores bytes, so the master's buffer stays small however slow the copying is.
 
+mod join;
+mod spool;
+
+use std::convert::Infallible;
+use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use api::KeyFilter;
 use catalog::Args;
-use remote::psync::{self, Answer};
-use remote::{Connection, Info};
+use remote::Connection;
+use remote::psync::{self, Answer, Framing};
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
-use wire::resp::response::{Response, ResponseLimits};
 
+use self::spool::Spool;
 use super::backlog::Position;
-use super::changes::Changes;
 use super::server::{ANSWER, at};
-use super::side::{Master, Side};
+use super::side::Master;
 
 pub(super) const EVENTS_SETTING: &str = "notify-keyspace-events";
 pub(super) const EVENTS_PATTERN: &str = "__keyevent@*__:*";
 const ACK_EVERY: Duration = Duration::from_millis(500);
+/// After a snapshot, a master waits for an acknowledgement, and ignores those that come before its child has ended.
+const FIRST_ACK_EVERY: Duration = Duration::from_millis(20);
+const SNAPSHOT_POLL: Duration = Duration::from_millis(20);
 /// Redis accepts no larger request by default.
 const COMMAND_BYTES_MAX: usize = 1 << 30;
-/// Bounds on a keyspace event, which holds the name of a key.
-const EVENT: ResponseLimits = ResponseLimits { bytes_max: 64 << 20, depth_max: 1 };
+const SPOOL_MEMORY_BYTES: u64 = 8 << 20;
 
-#[derive(Debug, Default)]
-struct Received {
-    changes: Changes,
-    positions: Vec<Position>,
-    /// The offset up to which all changes are copied, for each master. WAIT counts this offset.
-    copied: Vec<u64>,
-    /// The number of pings that each feed of events is to send.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Start<'a> {
+    Snapshot,
+    /// At this position if the master still has the position, and otherwise at the end of the stream.
+    Stream(Option<&'a Position>),
+    Events,
+}
+
+#[derive(Debug)]
+struct Inbox {
+    snapshot: Spool,
+    /// The position of the snapshot, once all its bytes are here.
+    after_snapshot: Option<Position>,
+    stream: Spool,
+    /// WAIT counts this offset.
+    acknowledged: u64,
+    /// The number of pings that a feed of events is to send.
     pings: u64,
     failure: Option<String>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Shared {
-    received: Mutex<Received>,
-    advanced: Condvar,
+    inbox: Mutex<Inbox>,
+    arrived: Condvar,
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Received> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Inbox> {
+        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn deliver<T>(&self, change: impl FnOnce(&mut Inbox) -> T) -> T {
+        let result = change(&mut self.lock());
+        self.arrived.notify_all();
+        result
+    }
+
+    fn wait(&self, limit: Duration, is_ready: fn(&Inbox) -> bool) -> MutexGuard<'_, Inbox> {
+        let waits = |inbox: &mut Inbox| inbox.failure.is_none() && !is_ready(inbox);
+        let waited = self.arrived.wait_timeout_while(self.lock(), limit, waits);
+        waited.unwrap_or_else(PoisonError::into_inner).0
     }
 }
 
-/// The threads end when the signals of their connections are cancelled.
+/// The thread ends when the signals of its connection are cancelled.
 #[derive(Debug)]
-pub(super) struct Feeds {
-    shared: Arc<Shared>,
+pub(super) struct Feed {
+    /// After the last command that [`Feed::next`] has returned.
+    pub(super) position: Position,
+    address: String,
     is_events: bool,
-    /// No change since the given positions was missed.
-    pub(super) is_resumed: bool,
-}
-
-impl Feeds {
-    /// `connect` opens another connection to the master with that index.
-    pub(super) fn start(
-        side: &mut Side,
-        connect: &dyn Fn(usize) -> Result<Connection, String>,
-        positions: &[Position],
-        (filter, is_events): (&KeyFilter, bool),
-    ) -> Result<Feeds, String> {
-        let mut feeds = Feeds { shared: Arc::default(), is_events, is_resumed: !is_events };
-        for (index, master) in side.masters.iter_mut().enumerate() {
-            let (mut connection, address) = (connect(index)?, master.address.clone());
-            let position = match is_events {
-                true => subscribe(&mut connection),
-                false => join(master, &mut connection, positions.get(index), || connect(index)),
-            };
-            let position = position.map_err(at(&address))?;
-            feeds.is_resumed &= positions.get(index) == Some(&position);
-            feeds.shared.lock().positions.push(position);
-            let (shared, filter) = (Arc::clone(&feeds.shared), filter.clone());
-            let mut reader = Reader { connection, shared, filter, index };
-            let read = move || {
-                let Err(why) = if is_events { reader.read_events() } else { reader.read_stream() };
-                reader.shared.lock().failure.get_or_insert(at(&address)(why));
-                reader.shared.advanced.notify_all();
-            };
-            thread::Builder::new()
-                .name("feed".to_owned())
-                .spawn(read)
-                .map_err(|it| it.to_string())?;
-        }
-        Ok(feeds)
-    }
-
-    /// The changes since the last call, and the positions after them.
-    pub(super) fn take(&self) -> Result<(Changes, Vec<Position>), String> {
-        let mut received = self.shared.lock();
-        match received.failure.clone() {
-            Some(why) => Err(why),
-            None => Ok((std::mem::take(&mut received.changes), received.positions.clone())),
-        }
-    }
-
-    pub(super) fn acknowledge(&self, copied: &[Position]) {
-        self.shared.lock().copied = copied.iter().map(|position| position.offset).collect();
-    }
-
-    /// Waits until every change that was made before this call is received.
-    pub(super) fn catch_up(&self, side: &mut Side) -> Result<(), String> {
-        side.refresh()?;
-        let mut received = self.shared.lock();
-        received.pings += 1;
-        for (index, Master { address, info, .. }) in side.masters.iter().enumerate() {
-            let end = if self.is_events { received.pings } else { end_of(info)?.offset };
-            while let offset = received.positions[index].offset
-                && offset < end
-            {
-                let is_idle = |it: &mut Received| {
-                    it.failure.is_none() && it.positions[index].offset == offset
-                };
-                let waited = self.shared.advanced.wait_timeout_while(received, ANSWER, is_idle);
-                received = waited.unwrap_or_else(PoisonError::into_inner).0;
-                if received.positions[index].offset == offset {
-                    let silent = || format!("{address} does not send its changes");
-                    return Err(received.failure.clone().unwrap_or_else(silent));
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
-fn end_of(info: &Info) -> Result<Position, String> {
-    // Before Redis 4, the history has the ID of the process.
-    let history = info.field("master_replid").or(info.field("run_id"));
-    let offset = info.number("master_repl_offset").filter(|offset| i64::try_from(*offset).is_ok());
-    let (history, offset) = history.zip(offset).ok_or("INFO tells no replication offset")?;
-    Ok(Position { history: history.to_owned(), offset, db: None })
-}
-
-/// Joins the stream at `wanted` if the master still has that position, and otherwise at the end.
-fn join(
-    master: &mut Master,
-    connection: &mut Connection,
-    wanted: Option<&Position>,
-    connect: impl Fn() -> Result<Connection, String>,
-) -> Result<Position, String> {
-    psync::announce(connection)?;
-    if master.info.number("repl_backlog_active") == Some(0) {
-        begin_stream(master, connect()?)?;
-    }
-    let info = master.connection.info()?;
-    let (end, first) = (end_of(&info)?, info.number("repl_backlog_first_byte_offset"));
-    let kept = first.unwrap_or(u64::MAX).saturating_sub(1)..=end.offset;
-    let wanted = wanted.filter(|it| it.history == end.history && kept.contains(&it.offset));
-    let position = wanted.cloned().unwrap_or(end);
-    connection.send(&["PSYNC", &position.history, &(position.offset + 1).to_string()])?;
-    // A master that prepares an image sends empty lines first.
-    connection.fill()?;
-    let answer = if connection.unread()[0] == b'\n' { String::new() } else { connection.line()? };
-    match Answer::of(&answer) {
-        Some(Answer::Continue { id }) if id.as_ref().is_none_or(|id| *id == position.history) => {
-            Ok(position)
-        }
-        _ if answer.starts_with('-') => Err(format!("PSYNC is refused: {answer:.160}")),
-        _ => Err(
-            "PSYNC does not continue the stream: raise repl-backlog-size, or migrate with --events"
-                .to_owned(),
-        ),
-    }
-}
-
-/// A master keeps no stream until a replica asks for an image. This request is withdrawn at once, so a master with
-/// `repl-diskless-sync-delay` does not fork.
-fn begin_stream(master: &mut Master, mut connection: Connection) -> Result<(), String> {
-    psync::announce(&mut connection)?;
-    connection.send(&["PSYNC", "?", "-1"])?;
-    let begun = Instant::now();
-    while master.connection.info()?.number("repl_backlog_active") == Some(0) {
-        if connection.poll()? && connection.unread()[0] == b'-' {
-            return Err(format!("PSYNC is refused: {:.160}", connection.line()?));
-        }
-        if begun.elapsed() > ANSWER {
-            return Err("PSYNC begins no stream".to_owned());
-        }
-    }
-    Ok(())
-}
-
-/// Switches the events on if they are off. Other classes than before would surprise the server's subscribers.
-fn subscribe(connection: &mut Connection) -> Result<Position, String> {
-    let setting = connection.ask_if_allowed(&["CONFIG", "GET", EVENTS_SETTING])?;
-    if setting.is_ok_and(|it| it.get(1).is_some_and(String::is_empty)) {
-        connection.ask(&["CONFIG", "SET", EVENTS_SETTING, "EA"])?;
-    }
-    connection.ask(&["PSUBSCRIBE", EVENTS_PATTERN]).map(|_| Position::default())
-}
-
-struct Reader {
-    connection: Connection,
     shared: Arc<Shared>,
-    filter: KeyFilter,
-    index: usize,
+    input: Vec<u8>,
+    parsed: usize,
+    parser: RequestParser,
 }
 
-impl Reader {
-    fn read_stream(&mut self) -> Result<std::convert::Infallible, String> {
+impl Feed {
+    /// `connect` opens another connection to the master. `dir` takes the bytes that do not fit into memory.
+    pub(super) fn start(
+        master: &mut Master,
+        connect: impl Fn() -> Result<Connection, String>,
+        start: Start<'_>,
+        dir: &Path,
+    ) -> Result<Feed, String> {
+        let (mut connection, address) = (connect()?, master.address.clone());
+        let position = match start {
+            Start::Snapshot => Ok(Position::default()),
+            Start::Stream(wanted) => join::stream(master, &mut connection, wanted, connect),
+            Start::Events => join::events(&mut connection),
+        };
+        let position = position.map_err(at(&address))?;
+        let [snapshot, stream] = [(); 2].map(|()| Spool::new(dir.to_owned(), SPOOL_MEMORY_BYTES));
+        let (after_snapshot, acknowledged, pings, failure) = Default::default();
+        let inbox = Inbox { snapshot, after_snapshot, stream, acknowledged, pings, failure };
+        let shared = Arc::new(Shared { inbox: Mutex::new(inbox), arrived: Condvar::new() });
+        let (has_snapshot, is_events) = (start == Start::Snapshot, start == Start::Events);
+        let mut receiver = Receiver { connection, shared: Arc::clone(&shared) };
+        let receive = move || {
+            let Err(why) = receiver.run(has_snapshot, is_events);
+            receiver.shared.deliver(|inbox| inbox.failure = Some(why));
+        };
+        let thread = thread::Builder::new().name("feed".to_owned());
+        thread.spawn(receive).map_err(|error| error.to_string())?;
+        let (input, parser) = (Vec::new(), RequestParser::new());
+        Ok(Feed { position, address, is_events, shared, input, parsed: 0, parser })
+    }
+
+    /// The next bytes of the snapshot, which are empty if none come at the moment. `None`: the snapshot has ended.
+    pub(super) fn snapshot(&mut self) -> Result<Option<Vec<u8>>, String> {
+        let is_ready = |it: &Inbox| it.snapshot.bytes() > 0 || it.after_snapshot.is_some();
+        let mut inbox = self.shared.wait(SNAPSHOT_POLL, is_ready);
+        let bytes = inbox.snapshot.pop().map_err(at(&self.address))?;
+        match (&inbox.after_snapshot, &inbox.failure) {
+            (Some(position), _) if bytes.is_empty() => self.position = position.clone(),
+            (None, Some(why)) => return Err(at(&self.address)(why.clone())),
+            _ => return Ok(Some(bytes)),
+        }
+        Ok(None)
+    }
+
+    /// The bytes that [`Feed::fill`] gets without waiting.
+    pub(super) fn waiting_bytes(&self) -> u64 {
+        self.shared.lock().stream.bytes()
+    }
+
+    /// Fails if the connection is lost, and no bytes are left.
+    pub(super) fn check(&self) -> Result<(), String> {
+        let inbox = self.shared.lock();
+        let failure = inbox.failure.clone().filter(|_| inbox.stream.bytes() == 0);
+        failure.map(at(&self.address)).map_or(Ok(()), Err)
+    }
+
+    /// Waits for more input. Returns the number of bytes.
+    pub(super) fn fill(&mut self) -> Result<u64, String> {
+        let bytes = self.shared.wait(ANSWER, |it| it.stream.bytes() > 0).stream.pop();
+        let bytes = bytes.map_err(at(&self.address))?;
+        self.input.drain(..std::mem::take(&mut self.parsed));
+        if bytes.is_empty() {
+            return self.check().and(Err(format!("{} does not send its changes", self.address)));
+        }
+        if self.input.len() > COMMAND_BYTES_MAX {
+            return Err(format!("{} sends a command of more than 1 GiB", self.address));
+        }
+        self.input.extend_from_slice(&bytes);
+        Ok(bytes.len() as u64)
+    }
+
+    /// The next command or event of the input that begins before the offset `end`, and the position after it.
+    pub(super) fn next(&mut self, end: u64) -> Result<Option<(Args<'_>, &mut Position)>, String> {
         let limits =
             RequestLimits { bulk_bytes_max: COMMAND_BYTES_MAX, ..RequestLimits::default() };
-        let (mut parser, mut acked_at) = (RequestParser::new(), Instant::now());
+        while self.position.offset < end {
+            let start = self.parsed;
+            let parsed = self.parser.parse(&mut self.input[start..], &limits);
+            let parsed = parsed.map_err(|error| format!("{}: {error}", self.address))?;
+            let Progress::Request { consumed } = parsed else { break };
+            self.parsed += consumed;
+            // An event has four words. Every other message answers a ping.
+            let (is_change, length) = match (self.is_events, self.parser.args().len()) {
+                (true, words) => (words == 4, u64::from(words != 4)),
+                (false, words) => (words > 0, consumed as u64),
+            };
+            self.position.offset += length;
+            if is_change {
+                let args = Args::new(&self.input[start..], self.parser.args());
+                return Ok(Some((args, &mut self.position)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// For a feed of events. Returns an offset that comes after all earlier events.
+    pub(super) fn ping(&self) -> u64 {
+        let mut inbox = self.shared.lock();
+        inbox.pings += 1;
+        inbox.pings
+    }
+
+    /// Holds one byte back, because FAILOVER chooses any replica that has acknowledged the whole stream. WAIT still ends,
+    /// because WAIT appends a request to the stream. A master that shuts down waits for the whole stream.
+    pub(super) fn acknowledge(&self, copied: u64, master: &Master) {
+        let is_leaving = master.info.field("shutdown_in_milliseconds").is_some();
+        self.shared.lock().acknowledged = copied.saturating_sub(u64::from(!is_leaving));
+    }
+}
+
+/// The thread's side of a feed.
+struct Receiver {
+    connection: Connection,
+    shared: Arc<Shared>,
+}
+
+impl Receiver {
+    fn run(&mut self, has_snapshot: bool, is_events: bool) -> Result<Infallible, String> {
+        if has_snapshot {
+            self.receive_snapshot()?;
+        }
+        let (mut acked_at, mut pause, mut pings_sent) = (Instant::now(), FIRST_ACK_EVERY, 0);
         loop {
-            let (input, mut used) = (self.connection.unread(), 0);
-            let mut received = self.shared.lock();
-            let Received { changes, positions, copied, .. } = &mut *received;
-            let (position, copied) = (&mut positions[self.index], copied.get(self.index).copied());
-            while let Progress::Request { consumed } =
-                parser.parse(&mut input[used..], &limits).map_err(|error| error.to_string())?
-            {
-                if !parser.args().is_empty() {
-                    let args = Args::new(&input[used..], parser.args());
-                    changes.add_command(&self.filter, &mut position.db, &args);
-                }
-                used += consumed;
+            let input = self.connection.unread();
+            let (acknowledged, pings) = self.shared.deliver(|inbox| {
+                inbox.stream.push(input).map(|()| (inbox.acknowledged, inbox.pings))
+            })?;
+            input.clear();
+            for _ in std::mem::replace(&mut pings_sent, pings)..pings {
+                self.connection.send(&["PING"])?;
             }
-            position.offset += used as u64;
-            drop(received);
-            self.shared.advanced.notify_all();
-            input.drain(..used);
-            if input.len() > COMMAND_BYTES_MAX {
-                return Err("a command in the stream is larger than 1 GiB".to_owned());
-            }
-            if acked_at.elapsed() >= ACK_EVERY {
-                acked_at = Instant::now();
-                self.connection.send(&["REPLCONF", "ACK", &copied.unwrap_or(0).to_string()])?;
+            if !is_events && acked_at.elapsed() >= pause {
+                (acked_at, pause) = (Instant::now(), ACK_EVERY.min(pause * 2));
+                self.connection.send(&["REPLCONF", "ACK", &acknowledged.to_string()])?;
             }
             self.connection.poll()?;
         }
     }
 
-    /// The reply to a ping comes after all earlier events.
-    fn read_events(&mut self) -> Result<std::convert::Infallible, String> {
-        let mut sent = 0;
-        loop {
-            let mut received = self.shared.lock();
-            while let Some(reply) = self.connection.received_reply(EVENT)? {
-                match reply {
-                    Response::Array(words) => match &words[..] {
-                        [_, _, Response::Bulk(channel), Response::Bulk(key)] => {
-                            received.changes.add_event(&self.filter, channel, key);
-                        }
-                        _ => received.positions[self.index].offset += 1,
-                    },
-                    Response::Error(why) => return Err(why),
-                    _ => received.positions[self.index].offset += 1,
-                }
-            }
-            let pings = received.pings;
-            drop(received);
-            self.shared.advanced.notify_all();
-            for _ in std::mem::replace(&mut sent, pings)..pings {
-                self.connection.send(&["PING"])?;
-            }
-            self.connection.poll()?;
-        }
+    fn receive_snapshot(&mut self) -> Result<(), String> {
+        psync::announce(&mut self.connection)?;
+        let answer = self.connection.say(&["PSYNC", "?", "-1"])?;
+        let Some(Answer::Full { id: history, offset }) = Answer::of(&answer) else {
+            return Err(format!("PSYNC is refused: {answer:.160}"));
+        };
+        Framing::read(&mut self.connection)?.receive(&mut self.connection, &mut |bytes| {
+            self.shared.deliver(|inbox| inbox.snapshot.push(bytes))
+        })?;
+        let position = Position { history, offset, db: None };
+        self.shared.deliver(|inbox| inbox.after_snapshot = Some(position));
+        Ok(())
     }
 }

@@ -2,56 +2,164 @@
 //!
 //! A former process may have been frozen in the middle of its work. Each process connects first and confirms its order
 //! afterwards. So a former process is either disconnected here, or fails to confirm.
+//!
+//! Replicas are fenced too, because a failover may promote them. Since Redis 2.8.10 the setting has no effect on a replica
+//! (`checkGoodReplicasStatus` in replication.c).
 
-use remote::{Connection, fence};
+use std::thread;
+
+use remote::{Connection, Info, fence};
 
 use super::Halt;
 use super::server::{Layout, Server, at};
 use super::side::Master;
 
+/// The most replicas that are contacted at once.
+const THREADS_COUNT_MAX: usize = 32;
+/// The longest list of servers in a warning.
+const NAMED_BYTES_MAX: usize = 512;
+
 /// Works on every master that answers, and returns the first failure. `confirm` fails unless the order is the newest.
+/// Returns [`api::MigrationProgress::fence_warning`].
 pub(super) fn apply(
     server: &Server,
     layout: &Layout,
     wanted: Option<bool>,
     confirm: &dyn Fn() -> Result<(), Halt>,
-) -> Result<(), Halt> {
-    let apply_to = |address: &str| {
+) -> Result<Option<String>, Halt> {
+    let (mut doubts, mut histories) = (Vec::new(), Vec::new());
+    let fences_replicas = wanted == Some(true) && !layout.replicas.is_empty();
+    let mut apply_to = |address: &str| {
         let mut connection = server.connect(address)?;
         confirm()?;
-        apply_one(&mut connection, &server.client_name, wanted).map_err(|why| match is_refusal(&why) {
+        if fences_replicas {
+            histories.push((address.to_owned(), history(&connection.info().map_err(at(address))?)));
+        }
+        let doubt = apply_one(&mut connection, &server.client_name, wanted).map_err(|why| match is_refusal(&why) {
             true => Halt::Refused(format!(
                 "{address} refuses CONFIG SET {}, which stops its writers: {why:.80}. Stop them yourself, and say --writers-stopped",
                 fence::SETTING
             )),
             false => Halt::Failed(at(address)(why)),
-        })
+        })?;
+        doubts.extend(doubt.map(|why| format!("{address} ({why})")));
+        Ok(())
     };
     let results = Vec::from_iter(layout.masters.iter().map(|(address, _)| apply_to(address)));
-    // A replica may have been fenced as a master. A replica that does not answer must not stop the migration.
-    for replica in layout.replicas.iter().filter(|_| wanted == Some(false)) {
-        if let Err(halt) = apply_to(replica) {
-            tracing::info!(replica, ?halt, "the replica may still have a fence");
-        }
+    if wanted == Some(false) {
+        doubts.extend(lift_on_replicas(server, layout.clone(), confirm)?);
     }
-    results.into_iter().collect()
+    results.into_iter().collect::<Result<(), Halt>>()?;
+    if fences_replicas {
+        raise_on_replicas(server, &layout.replicas, &histories);
+    }
+    Ok((!doubts.is_empty()).then(|| {
+        format!(
+            "{} may refuse writes after a restart or a failover. If {} is 1000000 or more there, or in its redis.conf, set it back",
+            base::text::shortened(&doubts.join(", "), NAMED_BYTES_MAX),
+            fence::SETTING
+        )
+    }))
 }
 
+/// Returns why a lifted fence may remain.
 fn apply_one(
     connection: &mut Connection,
     own_name: &str,
     wanted: Option<bool>,
-) -> Result<(), String> {
+) -> Result<Option<&'static str>, String> {
     let prefix = own_name.trim_end_matches(|it| it != ':');
     disconnect(connection, "name", |name| name.starts_with(prefix) && name != own_name)?;
-    let Some(wanted) = wanted else { return Ok(()) };
-    match fence::set(connection, wanted) {
-        // A server that refuses CONFIG was never fenced.
-        Err(why) if !wanted && is_refusal(&why) => Ok(()),
-        // A blocked client would pop the elements that the way back writes. Before Redis 6, an open transaction would run.
-        Ok(()) if wanted => disconnect(connection, "flags", |flags| flags.contains(['b', 'x'])),
-        result => result,
+    match wanted {
+        None => Ok(None),
+        Some(true) => {
+            fence::set(connection, true)?;
+            // A blocked client would pop the elements that the way back writes. Before Redis 6, an open transaction would run.
+            disconnect(connection, "flags", |flags| flags.contains(['b', 'x'])).map(|()| None)
+        }
+        Some(false) => match fence::lift(connection) {
+            // A server that refuses CONFIG was never fenced, unless the right was withdrawn since.
+            Err(why) if is_refusal(&why) => {
+                let is_fenced = fence::Setting::read(connection)?.is_ok_and(|it| it.is_fence());
+                Ok(is_fenced.then_some("CONFIG SET has failed"))
+            }
+            is_clean => Ok((!is_clean?).then_some("CONFIG REWRITE has failed")),
+        },
     }
+}
+
+/// The ID that a master shares with its replicas. Redis before 4 has no such ID, so the master's port stands in.
+fn history(info: &Info) -> String {
+    let fields = ["master_replid", "master_port", "tcp_port"];
+    fields.iter().find_map(|name| info.field(name)).unwrap_or_default().to_owned()
+}
+
+/// Returns at once, because the writers are stopped and a replica may hang. The threads end with the session.
+/// `masters` has the address and the [`history`] of each master.
+fn raise_on_replicas(server: &Server, replicas: &[String], masters: &[(String, String)]) {
+    for share in replicas.chunks(replicas.len().div_ceil(THREADS_COUNT_MAX)) {
+        let (server, share, masters) = (server.clone(), share.to_vec(), masters.to_vec());
+        let raise = move || {
+            for replica in share {
+                if let Err(why) = raise_on_replica(&server, &replica, &masters) {
+                    tracing::info!(replica, why, "the replica is not fenced");
+                }
+            }
+        };
+        if let Err(error) = thread::Builder::new().name("fence".to_owned()).spawn(raise) {
+            tracing::warn!(%error, "some replicas are not fenced");
+        }
+    }
+}
+
+fn raise_on_replica(
+    server: &Server,
+    address: &str,
+    masters: &[(String, String)],
+) -> Result<(), String> {
+    let mut replica = server.connect(address)?;
+    let info = replica.info()?;
+    if info.major_version() < 3 {
+        return Err("early releases of Redis 2.8 would refuse the master's writes".to_owned());
+    }
+    // From this host, the address that a master names may be that of another server.
+    let master = masters.iter().find(|(_, id)| info.master().is_some() && *id == history(&info));
+    let (master, _) = master.ok_or("it does not follow the old server")?;
+    // The master's fence confirms the order: a later session lifts that fence first, and then closes `replica`.
+    match fence::Setting::read(&mut server.connect(master)?)??.is_fence() {
+        true => fence::set(&mut replica, true),
+        false => Err("its master takes writes again".to_owned()),
+    }
+}
+
+/// Returns the replicas that may keep a fence, each with the reason. Such a replica must not stop the migration.
+fn lift_on_replicas(
+    server: &Server,
+    mut layout: Layout,
+    confirm: &dyn Fn() -> Result<(), Halt>,
+) -> Result<Vec<String>, Halt> {
+    server.add_absent_replicas(&mut layout);
+    let mut doubts = Vec::from_iter(layout.down.iter().map(|address| format!("{address} (down)")));
+    for replicas in layout.replicas.chunks(THREADS_COUNT_MAX) {
+        let connections = thread::scope(|scope| {
+            let threads =
+                Vec::from_iter(replicas.iter().map(|it| scope.spawn(|| server.connect(it))));
+            Vec::from_iter(
+                threads.into_iter().map(|it| it.join().expect("connecting never panics")),
+            )
+        });
+        confirm()?;
+        for (replica, connection) in replicas.iter().zip(connections) {
+            let lifted =
+                connection.and_then(|mut it| apply_one(&mut it, &server.client_name, Some(false)));
+            let doubt = lifted.unwrap_or_else(|why| {
+                tracing::info!(replica, why, "the replica may still have a fence");
+                Some("not reached")
+            });
+            doubts.extend(doubt.map(|why| format!("{replica} ({why})")));
+        }
+    }
+    Ok(doubts)
 }
 
 /// In Redis 5 and in early releases of Redis 6, scripts write in spite of the fence (redis/redis#10160).

@@ -1,20 +1,24 @@
 //! Keeps the keys of one side of a migration equal to those of the other side: `pollux transfer --migration`.
 //!
 //! ```text
-//!   sending side --PSYNC or events--> feed --names of changed keys--> backlog --.
-//!        |                                            scan --names of all keys--+--> copier --commands--> receiving side
-//!        '-----------------------------present values---------------------------'
+//!   sending side --PSYNC--> feed --snapshot, then commands--> replay ---------------> receiving side
+//!        |                    | keyspace events                 | keys in doubt              ^
+//!        |                    '----------> backlog <------------'                            |
+//!        |                                    | names, also from a scan                      |
+//!        '----------present values--------> copier ------------------------------------------'
 //! ```
 //!
 //! A side is the old server or the instance. Each may have any number of masters.
 //! `docs/design/migration.md` explains the design.
 //!
 //! Invariants
-//! - A key is copied by its present value, never by replaying a command. So copying a key twice is harmless.
-//! - Every key whose value differs between the sides will be copied: the backlog lists the key, a running scan has yet to
-//!   reach the key, or a feed reports the key after the backlog's position.
+//! - Each copy equals its original at the position of the feeds, unless the backlog lists the key, or a running scan has yet
+//!   to reach the key.
+//! - No command is replayed twice. A key that a former process may have written is copied by value.
 //! - When a feed may have missed a change, all keys are scanned again.
+//! - Nothing is written while the migration is paused.
 
+mod aside;
 mod backlog;
 mod changes;
 mod context;
@@ -22,12 +26,17 @@ mod copier;
 mod feed;
 mod fence;
 mod libraries;
+mod method;
+mod ownership;
 mod process;
 mod read;
+mod replay;
+mod room;
 mod scan;
 mod server;
 mod session;
 mod side;
+mod snapshot;
 mod survey;
 mod value;
 

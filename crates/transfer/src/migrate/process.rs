@@ -84,6 +84,7 @@ fn obey(orders: Receiver<MigrationWork>, shared: &SharedSignals, output: &mut dy
             PAUSE_MIN
         };
         context.note_halt(halt);
+        context.report(&backlog);
         if !is_reordered {
             backlog.save(&context.work.file);
             thread::sleep(pause);

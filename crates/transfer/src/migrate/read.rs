@@ -1,14 +1,15 @@
-//! Reads the present values of keys. A large value is read in parts, so that the server answers other clients in between.
+//! Reads the present values of keys, in requests that fit the [`Room`] of the server.
 
 use base::UnixMs;
 use wire::resp::response::Response;
 
-use super::side::{Command, Side, command, first_error};
+use super::room::Room;
+use super::side::{Command, Side, Window, command, first_error, position_in};
 use super::value::Item;
 use crate::keys::parts::Fetched;
 
-/// A value that takes more memory is read in parts (bytes).
-const LARGE_BYTES: i64 = 256 << 10;
+/// The size that is assumed for each key of a server without MEMORY USAGE.
+const UNKNOWN_BYTES: usize = 32 << 10;
 
 pub(super) enum Found {
     /// `None`: there is no such key.
@@ -16,46 +17,117 @@ pub(super) enum Found {
     /// The name of a type that Pollux lacks.
     UnknownType(String),
     Refused(String),
+    /// The key has changed between its parts, which do not fit together.
+    Torn,
 }
 
-/// `None` stands for a key that must be read by [`single`].
-pub(super) fn batch(
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SizedKey<'k> {
+    pub(super) key: &'k [u8],
+    /// The server's estimate of the memory.
+    pub(super) bytes: usize,
+}
+
+pub(super) fn is_known(kind: &[u8]) -> bool {
+    matches!(kind, b"string" | b"list" | b"set" | b"zset" | b"hash" | b"stream")
+}
+
+pub(super) fn sizes<'k>(
+    side: &mut Side,
+    db: u16,
+    keys: &[&'k [u8]],
+) -> Result<Vec<SizedKey<'k>>, String> {
+    let asks = side.select(db)? && side.version >= 4;
+    let usage = |key: &[u8]| Vec::from_iter(asks.then(|| command(&[b"MEMORY", b"USAGE", key])));
+    let bytes = side.ask(keys, usage)?.into_iter().map(|reply| match reply[..] {
+        [Response::Integer(bytes)] => usize::try_from(bytes).unwrap_or(0),
+        [Response::Null] => 0,
+        _ => UNKNOWN_BYTES,
+    });
+    Ok(keys.iter().zip(bytes).map(|(key, bytes)| SizedKey { key, bytes }).collect())
+}
+
+/// Divides the keys into batches of small keys, and large keys.
+pub(super) fn plan<'k>(
+    side: &mut Side,
+    db: u16,
+    keys: &[&'k [u8]],
+    room: Room,
+) -> Result<(Vec<Vec<SizedKey<'k>>>, Vec<SizedKey<'k>>), String> {
+    let (large, small): (_, Vec<_>) =
+        sizes(side, db, keys)?.into_iter().partition(|it| room.is_large(it.bytes));
+    let (mut batches, mut left) = (Vec::<Vec<_>>::new(), 0);
+    for sized in small {
+        match batches.last_mut() {
+            Some(batch) if sized.bytes <= left => batch.push(sized),
+            _ => {
+                batches.push(vec![sized]);
+                left = room.batch_bytes();
+            }
+        }
+        left -= sized.bytes;
+    }
+    Ok((batches, large))
+}
+
+/// Reads a batch. `None` stands for a key whose DUMP was refused or not understood.
+pub(super) fn dumps(
     side: &mut Side,
     db: u16,
     keys: &[&[u8]],
-) -> Result<Vec<Option<Found>>, String> {
+) -> Result<(Vec<Option<Found>>, Option<Window>), String> {
     if !side.select(db)? {
-        return Ok(keys.iter().map(|_| Some(Found::Value(None))).collect());
+        return Ok((keys.iter().map(|_| Some(Found::Value(None))).collect(), None));
     }
     let version = side.version;
-    let sizes = side.ask(keys, |key| {
-        Vec::from_iter((version >= 4).then(|| command(&[b"MEMORY", b"USAGE", key])))
-    })?;
-    let is_small = |size: &[Response]| !matches!(size, [Response::Integer(LARGE_BYTES..)]);
-    let small = keys.iter().zip(&sizes).filter_map(|(key, size)| is_small(size).then_some(*key));
-    let mut dumps =
-        side.ask(&Vec::from_iter(small), |key| with_deadline(b"DUMP", key, version))?.into_iter();
-    let found = |size: &Vec<Response>| of_dump(&is_small(size).then(|| dumps.next())??);
-    Ok(sizes.iter().map(found).collect())
+    let (dumps, window) = side.ask_in_window(keys, |key| with_deadline(b"DUMP", key, version))?;
+    Ok((dumps.iter().map(|replies| of_dump(replies)).collect(), window))
 }
 
-/// Reads a key that is large, or whose DUMP was refused or not understood. [`batch`] has selected the database.
-pub(super) fn single(side: &mut Side, key: &[u8]) -> Result<Found, String> {
+/// The reply of TYPE, which is empty after a refusal. Selects the database for [`whole`] and [`in_parts`].
+pub(super) fn kind(side: &mut Side, db: u16, key: &[u8]) -> Result<Vec<u8>, String> {
+    side.select(db)?;
+    let replies = side.ask(&[key], |key| vec![command(&[b"TYPE", key])])?;
+    Ok(replies[0][0].as_bytes().unwrap_or_default().to_vec())
+}
+
+/// Reads a key and the offset of the stream in one transaction, so that no change comes in between.
+pub(super) fn whole(
+    side: &mut Side,
+    key: &[u8],
+) -> Result<Option<(Found, Option<Window>)>, String> {
+    let mut commands = with_deadline(b"DUMP", key, side.version);
+    let count = commands.len();
+    if side.has_offsets {
+        commands.insert(0, command(&[b"MULTI"]));
+        commands.extend([command(&[b"INFO", b"replication"]), command(&[b"EXEC"])]);
+    }
+    let (replies, mut window) = side.ask_in_window(&[key], |_| commands.clone())?;
+    let found = match (&replies[0][..], &mut window) {
+        (replies, None) => of_dump(replies),
+        ([.., Response::Array(replies)], Some(window)) if replies.len() == count + 1 => {
+            let (owner, offset) = (side.owner(key), position_in(&replies[count])?.offset);
+            (window.start[owner], window.end[owner]) = (offset, offset);
+            of_dump(&replies[..count])
+        }
+        // If MULTI is refused, the commands run by themselves.
+        (replies, _) => of_dump(&replies[1..=count]),
+    };
+    Ok(found.map(|found| (found, window)))
+}
+
+/// Reads a key in parts, so that the server answers other clients in between.
+pub(super) fn in_parts(side: &mut Side, key: &[u8]) -> Result<Found, String> {
     let version = side.version;
     let replies = side.ask(&[key], |key| with_deadline(b"TYPE", key, version))?.remove(0);
     let (Some(kind), Some(lifetime)) = (replies[0].as_bytes(), lifetime(&replies[1..])) else {
         return Ok(refusal(&replies));
     };
     let Lifetime::Until(deadline) = lifetime else { return Ok(Found::Value(None)) };
-    match kind {
-        b"none" => return Ok(Found::Value(None)),
-        b"stream" => {
-            let replies = side.ask(&[key], |key| with_deadline(b"DUMP", key, version))?.remove(0);
-            return Ok(of_dump(&replies).unwrap_or_else(|| refusal(&replies)));
-        }
-        _ => {}
+    if kind == b"none" {
+        return Ok(Found::Value(None));
     }
-    let mut refused = None;
+    let (mut refused, part_bytes) = (None, side.room.batch_bytes());
     let mut call = |words: &[&[u8]]| {
         let mut replies = side.ask(&[key], |_| vec![command(words)])?.remove(0);
         // A server without HPEXPIRETIME has no deadlines of fields.
@@ -66,7 +138,7 @@ pub(super) fn single(side: &mut Side, key: &[u8]) -> Result<Found, String> {
         }
         Ok::<_, String>(replies.remove(0))
     };
-    let found = match Fetched::read(&mut call, kind, key)? {
+    let found = match Fetched::read(&mut call, kind, key, part_bytes)? {
         Some(fetched) => Found::Value(Item::of_parts(fetched, deadline)),
         None => Found::UnknownType(format!("{:.40}", kind.escape_ascii().to_string())),
     };

@@ -55,6 +55,12 @@ impl Scan {
         Ok(scan)
     }
 
+    /// Lists only the receiving side. `None`: that side has no keys.
+    pub(super) fn of_copies(mut self) -> Option<Scan> {
+        self.parts.retain(|part| part.is_copy);
+        (!self.parts.is_empty()).then_some(self)
+    }
+
     pub(super) fn percent(&self) -> u8 {
         (self.seen.saturating_mul(100) / self.total.max(1)).min(99) as u8
     }

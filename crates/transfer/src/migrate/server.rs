@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use api::{OldServer, ServerTls};
 use base::SlotSet;
-use net::{TlsConnector, TlsOptions};
+use net::{TlsConnector, TlsError, TlsOptions};
 use remote::{ClusterNode, Connection, Info, Login, Signals, host_seen_from};
 use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls_platform_verifier::BuilderVerifierExt as _;
+use wire::resp::response::Response;
 
 const CONNECT: Duration = Duration::from_secs(3);
 /// A server may be busy with a long command of another client.
@@ -24,10 +25,12 @@ pub(super) struct Layout {
     /// Sorted. A master without slots is included, because slots may move there.
     pub(super) masters: Vec<(String, SlotSet)>,
     pub(super) replicas: Vec<String>,
+    /// Nodes without slots that the cluster or the Sentinels do not reach.
+    pub(super) down: Vec<String>,
     pub(super) is_cluster: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Server {
     /// The address that answered last comes first in each list.
     pub(super) spec: OldServer,
@@ -103,6 +106,27 @@ impl Server {
         Err(failure.unwrap_or_else(|| "no Sentinel names a master".to_owned()))
     }
 
+    /// Adds the replicas that only the Sentinels know, because they are not connected to the master at present.
+    pub(super) fn add_absent_replicas(&self, layout: &mut Layout) {
+        let Some(sentinel) = self.spec.sentinels.first() else { return };
+        let question = ["SENTINEL", "SLAVES", &self.spec.master_name];
+        let reply = self.connect_sentinel(sentinel).and_then(|mut it| it.call(&question));
+        let Ok(Response::Array(replicas)) = reply else { return };
+        for replica in &replicas {
+            let [host, port, flags] = ["ip", "port", "flags"].map(|field| {
+                String::from_utf8_lossy(
+                    replica.get(field).and_then(Response::as_bytes).unwrap_or_default(),
+                )
+            });
+            let address = address_seen_from(sentinel, &host, &port);
+            match flags.contains("s_down") {
+                _ if port == "0" || layout.replicas.contains(&address) => {}
+                true => layout.down.push(address),
+                false => layout.replicas.push(address),
+            }
+        }
+    }
+
     fn ask_sentinel(&self, sentinel: &str) -> Result<String, String> {
         let question = ["SENTINEL", "get-master-addr-by-name", &self.spec.master_name];
         match &self.connect_sentinel(sentinel)?.ask(&question)?[..] {
@@ -130,7 +154,7 @@ impl Server {
                 return Ok(Layout {
                     masters: vec![(address, SlotSet::all())],
                     replicas,
-                    is_cluster: false,
+                    ..Layout::default()
                 });
             };
             history = info.field("master_replid").map(str::to_owned);
@@ -170,7 +194,9 @@ fn cluster(reporter: &str, nodes: &str) -> Result<Layout, String> {
         let address = address_seen_from(reporter, node.host, node.port);
         let is_down = ["fail", "fail?", "noaddr", "handshake"].iter().any(|it| node.has_flag(it));
         match node.has_flag("master") {
-            _ if is_down && node.slots.is_empty() => {}
+            _ if is_down && node.slots.is_empty() => {
+                layout.down.extend((node.port != 0).then_some(address))
+            }
             true => layout.masters.push((address, node.slots)),
             false => layout.replicas.push(address),
         }
@@ -192,9 +218,16 @@ pub(super) fn has_all_slots<'a>(sets: impl Iterator<Item = &'a SlotSet>) -> bool
 
 fn connector(tls: &ServerTls) -> Result<TlsConnector, String> {
     let ServerTls { ca_file, cert_file: certificate_file, key_file } = tls.clone();
-    if ca_file.is_some() {
+    if let Some(authority) = &tls.ca_file {
         let options = TlsOptions { ca_file, certificate_file, key_file, ..TlsOptions::default() };
-        return TlsConnector::load(&options).map_err(|error| error.to_string());
+        return TlsConnector::load(&options).map_err(|error| match error {
+            TlsError::NoServerAuthorities => format!(
+                "{0} has no certificate in PEM. To convert DER: openssl x509 -inform der -in {0} -out ca.pem",
+                authority.display()
+            ),
+            TlsError::NoCertificate(_) | TlsError::Pem { .. } => format!("{error}; the file must be in PEM"),
+            error => error.to_string(),
+        });
     }
     let rules = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()

@@ -1,42 +1,41 @@
 //! Works towards the goal of each order, for as long as the masters of both sides stay the same.
 
+mod audit;
+mod examine;
+mod follow;
+mod guard;
 mod open;
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use api::{KeyComparison, KeyList, MigrationGoal, MigrationOrder};
+use base::UnixMs;
 use remote::{Info, Signals};
 use wire::resp::response::Response;
 
-use super::backlog::{Backlog, Position};
+use self::audit::Audit;
+use self::follow::{ROUND_MIN, Round};
+use super::backlog::{Backlog, Position, Turn};
 use super::context::Context;
 use super::copier::{Copier, Mode};
-use super::feed::Feeds;
-use super::scan::{BATCH_KEYS, Scan};
+use super::feed::Feed;
+use super::ownership::Follower;
+use super::replay::Replayer;
+use super::scan::Scan;
 use super::server::{Layout, Server, replicas};
-use super::side::Side;
+use super::snapshot::Snapshots;
 use super::value::Difference;
 use super::{Halt, Key, libraries};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The least time between two rounds. A key that changes often is copied once in a round.
-const ROUND_MIN: Duration = Duration::from_millis(50);
 /// Writers that a user has stopped must be silent for this long.
 const QUIET: Duration = Duration::from_millis(500);
 /// Writers are stopped after a round that was this short, or after some tries.
 const LAST_ROUND: Duration = Duration::from_millis(300);
 const LAST_ROUND_TRIES: usize = 3;
-
-/// One walk through the backlog.
-struct Round {
-    last: Option<Key>,
-    begun: Instant,
-    positions: Vec<Position>,
-}
 
 pub(super) struct Session<'s, 'o> {
     context: &'s mut Context<'o>,
@@ -44,18 +43,22 @@ pub(super) struct Session<'s, 'o> {
     server: Server,
     layout: Layout,
     copier: Copier,
-    feeds: Feeds,
+    feeds: Vec<Feed>,
+    replayer: Replayer,
+    /// Present until the snapshots are loaded.
+    snapshots: Option<Snapshots>,
+    /// Present if the feeds have keyspace events.
+    audit: Option<Audit>,
     round: Round,
-    /// The beginning of the last complete round.
-    copied_until: Instant,
+    /// Every older change is copied, except those of resting keys.
+    rounds_cover: UnixMs,
     looked_at: Instant,
-    /// The selected databases that have had keys on either side.
-    dbs: BTreeSet<u16>,
     /// In the last round of a drain: the keys that have really changed since the round before.
-    late_changes: Option<usize>,
-    /// All keys were compared, and every later copy was read back.
+    late_changes: Option<u64>,
+    /// All keys were compared, and every later copy by value was read back.
     is_proven: bool,
     evicted_before: u64,
+    copied_before: u64,
 }
 
 impl Session<'_, '_> {
@@ -67,10 +70,14 @@ impl Session<'_, '_> {
         let mut session = open::open(context, backlog, signals)?;
         loop {
             let Err(halt) = session.obey();
-            if !matches!(halt, Halt::Reordered) || signals.is_cancelled() {
+            if !matches!(halt, Halt::Reordered) || signals.is_cancelled() || session.replayer.is_off
+            {
                 return Err(halt);
             }
-            open::fence(session.context, &session.server, &session.layout)?;
+            guard::fence(session.context, session.backlog, &session.server, &session.layout)?;
+            if guard::pause(session.context).is_some() || session.backlog.context.is_empty() {
+                return Err(halt);
+            }
         }
     }
 
@@ -98,47 +105,32 @@ impl Session<'_, '_> {
         self.context.progress.epochs = masters.iter().map(|master| master.epoch).collect();
         self.report();
         loop {
-            if !self.step()? {
+            if goal == MigrationGoal::Drain {
+                // A write after the turn would be copied back.
+                thread::sleep(ROUND_MIN / 10);
+                self.look()?;
+            } else if !self.step()? {
+                self.audit_events()?;
                 thread::sleep(ROUND_MIN.saturating_sub(self.round.begun.elapsed()));
             }
         }
     }
 
-    /// Copies a batch of changed keys, and a page of the scan. Returns whether more work waits.
-    fn step(&mut self) -> Result<bool, Halt> {
-        let mut has_more = self.copy_batch()?;
-        if !has_more && self.round.begun.elapsed() >= ROUND_MIN {
-            self.begin_round()?;
-            has_more = true;
-        }
-        self.scan_page()?;
-        self.look()?;
-        Ok(has_more || self.backlog.is_scanning())
-    }
-
-    /// Copies every change that was made before this call, except the keys that fail.
-    fn settle(&mut self) -> Result<(), Halt> {
-        self.catch_up()?;
-        while self.backlog.is_scanning() {
-            self.step()?;
-        }
-        self.copier.resting.clear();
-        self.begin_round()?;
-        while self.copy_batch()? {
-            self.look()?;
-        }
-        Ok(())
-    }
-
     fn prepare(&mut self) -> Result<(), Halt> {
         match self.backlog.is_inexact {
-            true => self.evicted_before = evicted(&self.copier.to),
+            true => self.evicted_before = self.copier.to.evicted(),
             false => self.compare(true)?,
         }
         for _ in 0..LAST_ROUND_TRIES {
+            let begun = Instant::now();
             self.settle()?;
-            if self.round.begun.elapsed() < LAST_ROUND {
+            if begun.elapsed() < LAST_ROUND {
                 break;
+            }
+        }
+        for master in self.order().masters.iter().filter(|_| !self.order().is_cut_over) {
+            if let Err(why) = self.context.open_stream(master, &self.server.signals) {
+                tracing::info!(why, "the way back will begin with a scan");
             }
         }
         Ok(())
@@ -161,9 +153,7 @@ impl Session<'_, '_> {
             if !is_cut_over && fence != Some(true) {
                 thread::sleep(QUIET);
             }
-            self.late_changes = Some(0);
-            self.settle()?;
-            if self.late_changes.take() == Some(0) && !self.backlog.is_scanning() {
+            if self.is_quiet()? {
                 break;
             }
             self.context.progress.warning = Some("clients still write".to_owned());
@@ -172,10 +162,13 @@ impl Session<'_, '_> {
         self.context.progress.warning = None;
         let Copier { from, to, .. } = &mut self.copier;
         if !is_cut_over {
-            libraries::copy(from, to)?;
-        } else if !libraries::of_side(from)?.is_subset(&libraries::of_side(to)?) {
-            let text = "the old server lacks libraries of functions that the instance has: load them there";
-            self.context.progress.warning = Some(text.to_owned());
+            self.context.copy_libraries(from, to)?;
+        }
+        if !libraries::of_side(from)?.is_subset(&libraries::of_side(to)?) {
+            let side = if is_cut_over { "old server" } else { "instance" };
+            self.context.progress.warning = Some(format!(
+                "the {side} lacks libraries of functions that the other side has: load them there"
+            ));
         }
         // A failover of the receiving side must not lose the last changes.
         for index in 0..self.copier.to.masters.len() {
@@ -183,6 +176,34 @@ impl Session<'_, '_> {
                 self.look()?;
             }
         }
+        Ok(self.mark_turn()?)
+    }
+
+    /// Settles once more. Returns whether no client has written since the last time.
+    fn is_quiet(&mut self) -> Result<bool, Halt> {
+        let replayed = self.replayer.replayed;
+        (self.late_changes, self.replayer.compares_removals) = (Some(0), true);
+        self.settle()?;
+        self.replayer.compares_removals = false;
+        let has_writes = self.late_changes.take() != Some(0) || self.replayer.replayed != replayed;
+        Ok(!has_writes && !self.backlog.is_scanning())
+    }
+
+    fn mark_turn(&mut self) -> Result<(), String> {
+        let (order, Copier { from, to, failed, .. }) = (&self.context.work.order, &mut self.copier);
+        for master in from.masters.iter_mut().filter(|_| !order.is_cut_over) {
+            self.backlog.acquaintance.accept_writes(master)?;
+        }
+        to.refresh()?;
+        let ends = to.masters.iter().map(|master| {
+            let is_kept = master.info.number("repl_backlog_active") == Some(1);
+            Position::end_of(&master.info).ok().filter(|_| is_kept && failed.is_empty())
+        });
+        self.backlog.turn = ends.collect::<Option<_>>().map(|positions| Turn {
+            was_cut_over: order.is_cut_over,
+            masters: open::identity(order, from, to),
+            positions,
+        });
         Ok(())
     }
 
@@ -223,7 +244,7 @@ impl Session<'_, '_> {
         let filter = self.order().options.filter.clone();
         let mut scan = Scan::new(&mut self.copier.from, &mut self.copier.to, &filter)?;
         let mut found = KeyComparison::default();
-        self.evicted_before = evicted(&self.copier.to);
+        self.evicted_before = self.copier.to.evicted();
         while let Some(page) = scan.next(&mut self.copier.from, &mut self.copier.to, &filter)? {
             let waits = |key: &Key| {
                 self.backlog.keys.contains(key) && !self.copier.failed.contains_key(key)
@@ -231,7 +252,8 @@ impl Session<'_, '_> {
             let waiting =
                 page.keys.iter().filter(|key| !page.is_copy && waits(&(page.db, key.to_vec())));
             found.changing += waiting.count() as u64;
-            let compared = self.copier.process_page(self.backlog, &page, Mode::Compare)?;
+            let compared = self.examine_page(&page, Mode::Compare)?;
+            found.changing += compared.changing;
             found.equal += compared.equal;
             if !compared.differing.is_empty() {
                 self.catch_up()?;
@@ -239,7 +261,7 @@ impl Session<'_, '_> {
             for (key, difference) in compared.differing {
                 // Reading and acknowledging in a group cause no keyspace event.
                 let is_changing = self.backlog.keys.contains(&key)
-                    || self.backlog.is_scanning()
+                    || self.is_scanning()
                     || self.backlog.is_inexact && difference == Difference::Groups;
                 match is_changing {
                     true => found.changing += 1,
@@ -259,91 +281,6 @@ impl Session<'_, '_> {
         Ok(())
     }
 
-    fn begin_round(&mut self) -> Result<(), String> {
-        self.collect()?;
-        let begun = Instant::now();
-        self.copier.resting.retain(|_, until| *until > begun);
-        self.round = Round { last: None, begun, positions: self.backlog.positions.clone() };
-        Ok(())
-    }
-
-    /// Returns false at the end of the round.
-    fn copy_batch(&mut self) -> Result<bool, String> {
-        let waiting = self.backlog.keys.after(self.round.last.as_ref());
-        let due = waiting.filter(|key| !self.copier.resting.contains_key(*key));
-        let mut keys: Vec<Key> = due.take(BATCH_KEYS).cloned().collect();
-        let Some(&(db, _)) = keys.first() else {
-            self.copied_until = self.round.begun;
-            let has_resting = self.copier.resting.keys().any(|key| self.backlog.keys.contains(key));
-            if !has_resting && !self.backlog.is_scanning() {
-                self.feeds.acknowledge(&self.round.positions);
-            }
-            return Ok(false);
-        };
-        keys.retain(|key| key.0 == db);
-        // The old server may have keys of unknown types, which a blind removal would destroy.
-        let has_unknown = self.order().is_cut_over && self.copier.skips_unknown_types;
-        let mode =
-            if has_unknown || self.late_changes.is_some() { Mode::Repair } else { Mode::Copy };
-        let names = Vec::from_iter(keys.iter().map(|key| key.1.as_slice()));
-        let differing = self.copier.process(self.backlog, db, &names, mode)?.differing;
-        if let Some(count) = &mut self.late_changes {
-            *count +=
-                differing.iter().filter(|(key, _)| !self.copier.failed.contains_key(key)).count();
-        }
-        for key in keys.iter().filter(|key| !self.copier.failed.contains_key(*key)) {
-            self.backlog.keys.remove(key);
-        }
-        self.round.last = keys.pop();
-        Ok(true)
-    }
-
-    fn scan_page(&mut self) -> Result<(), Halt> {
-        let filter = &self.context.work.order.options.filter;
-        let Copier { from, to, .. } = &mut self.copier;
-        if self.backlog.scan.is_none() && self.backlog.needs_scan {
-            self.backlog.scan = Some(Scan::new(from, to, filter)?);
-            self.backlog.needs_scan = false;
-        }
-        // The stored scan advances only after the page is copied.
-        let Some(mut scan) = self.backlog.scan.clone() else { return Ok(()) };
-        let page = scan.next(from, to, filter)?;
-        if let Some(page) = &page {
-            self.copier.process_page(self.backlog, page, Mode::Repair)?;
-        }
-        self.backlog.scan = page.map(|_| scan);
-        self.context.progress.scan_percent = self.backlog.scan.as_ref().map(Scan::percent);
-        Ok(())
-    }
-
-    fn catch_up(&mut self) -> Result<(), String> {
-        self.feeds.catch_up(&mut self.copier.from)?;
-        self.collect()
-    }
-
-    /// Moves the changes from the feeds into the backlog.
-    fn collect(&mut self) -> Result<(), String> {
-        let (changes, positions) = self.feeds.take()?;
-        let MigrationOrder { options, is_cut_over, .. } = &self.context.work.order;
-        let Copier { from, to, .. } = &mut self.copier;
-        if changes.keys_of_any_db.len() > 0 {
-            from.refresh()?;
-        }
-        self.dbs.extend(from.dbs().union(&to.dbs()).filter(|db| options.filter.has_db(**db)));
-        for key in changes.keys.into_keys() {
-            self.dbs.insert(key.0);
-            self.backlog.add(key);
-        }
-        for (_, name) in changes.keys_of_any_db.into_keys() {
-            self.dbs.iter().for_each(|db| self.backlog.add((*db, name.clone())));
-        }
-        self.backlog.needs_scan |= changes.needs_scan;
-        // The scripts in the stream of an instance declare their keys.
-        self.backlog.is_inexact |= changes.has_scripts && !is_cut_over;
-        self.backlog.positions = positions;
-        if changes.has_libraries && !is_cut_over { libraries::copy(from, to) } else { Ok(()) }
-    }
-
     /// Takes new orders. Once a second, also checks the masters, saves the backlog and reports.
     fn look(&mut self) -> Result<(), Halt> {
         self.context.check_orders()?;
@@ -356,13 +293,25 @@ impl Session<'_, '_> {
     }
 
     fn check_masters(&mut self) -> Result<(), String> {
-        self.feeds.catch_up(&mut self.copier.from)?;
-        self.copier.to.refresh()?;
-        if self.order().fence == Some(true) {
-            let old =
-                if self.order().is_cut_over { &mut self.copier.to } else { &mut self.copier.from };
-            old.masters.iter_mut().try_for_each(|master| master.read_fence().map(drop))?;
+        let (order, Copier { from, to, .. }) = (&self.context.work.order, &mut self.copier);
+        from.refresh()?;
+        to.refresh()?;
+        self.replayer.observe(from, to);
+        let old = if order.is_cut_over { &mut *to } else { &mut *from };
+        let acquaintance = &mut self.backlog.acquaintance;
+        for master in old.masters.iter_mut().filter(|_| !self.replayer.is_off) {
+            if order.fence == Some(true) {
+                master.read_fence()?;
+            } else if order.is_cut_over
+                && order.complete_keys.is_some()
+                && let Follower::Foreign(why) = acquaintance.examine_follower(master, order)?
+            {
+                return Err(why);
+            }
         }
+        // A master that has followed another server meanwhile has closed its feed.
+        self.feeds.iter().try_for_each(Feed::check)?;
+        acquaintance.remember(from, to);
         // A master that Sentinel or a cluster has replaced may not know that yet.
         if self.layout.is_cluster || !self.server.spec.sentinels.is_empty() {
             let layout = self.server.layout()?;
@@ -382,19 +331,14 @@ impl Session<'_, '_> {
             if work.order.is_cut_over { (&*to, &*from) } else { (&*from, &*to) };
         (progress.server_keys, progress.instance_keys) =
             (server.sum(Info::keys), instance.sum(Info::keys));
-        progress.evicted = evicted(to).saturating_sub(self.evicted_before);
-        progress.copied += std::mem::take(copied);
+        progress.evicted = to.evicted().saturating_sub(self.evicted_before);
+        progress.copied = self.copied_before + *copied + self.replayer.replayed;
         progress.waiting = self.backlog.keys.len() as u64;
-        progress.lag_ms = self.copied_until.elapsed().as_millis() as u64;
         progress.failed = list(failed.iter().map(|(key, why)| (key, &**why)));
         progress.skipped = list(self.backlog.skipped.iter().map(|(key, kind)| (key, &**kind)));
         progress.problem = None;
-        self.context.report();
+        self.context.report(self.backlog);
     }
-}
-
-fn evicted(side: &Side) -> u64 {
-    side.sum(|info| info.number("evicted_keys").unwrap_or(0))
 }
 
 fn list<'a>(notes: impl Iterator<Item = (&'a Key, &'a str)>) -> KeyList {

@@ -1,23 +1,26 @@
 //! One side of a migration: sends each request to the master of its key, and follows the redirects of a Redis Cluster.
 
-use std::collections::BTreeSet;
+mod master;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use base::{Grouping, SlotSet};
-use remote::{Connection, Info, Signals, fence};
-use wire::resp::response::{Response, encode_command};
+use base::Grouping;
+use remote::{Info, Signals};
+use wire::resp::response::Response;
 
+pub(super) use self::master::{MARK, Master, SCRIPT_WORDS_MAX};
+use self::master::{Purpose, Writing};
+use super::backlog::Position;
+use super::room::Room;
 use super::server::{Layout, Server, address_seen_from, at};
+use crate::keys::parts::bytes_of;
 
 /// The [`Side::version`] of the instance, which has all commands and formats whatever its INFO shows.
 pub(super) const INSTANCE_VERSION: u32 = u32::MAX;
 const REDIRECTS_COUNT_MAX: usize = 8;
-/// The deepest reply is that of FUNCTION LIST: libraries, a library, its functions, a function, its flags.
-const REPLY_DEPTH_MAX: usize = 5;
-/// A fenced server refuses to queue a write, but queues a script. The fence is lifted only inside the transaction.
-const CALL: &[u8] = b"return redis.call(unpack(ARGV))";
 const THROTTLE_STEP: Duration = Duration::from_millis(50);
 
 /// The words of a command.
@@ -27,105 +30,39 @@ pub(super) fn command(words: &[&[u8]]) -> Command {
     words.iter().map(|word| word.to_vec()).collect()
 }
 
+/// About the memory that a command takes in a server.
+pub(super) fn bytes_of_command(words: &Command) -> usize {
+    words.iter().map(|word| word.len() + size_of::<Vec<u8>>()).sum()
+}
+
 /// Commands for one key.
 #[derive(Debug)]
 pub(super) struct Request<'k> {
     pub(super) key: &'k [u8],
     pub(super) commands: Vec<Command>,
-    /// The commands run as one transaction, and only their errors are of interest.
-    pub(super) is_write: bool,
 }
 
+/// The offset of each master's stream before and after a read.
 #[derive(Debug)]
-pub(super) struct Master {
-    pub(super) address: String,
-    pub(super) slots: SlotSet,
-    pub(super) connection: Connection,
-    /// As of the last [`Side::refresh`].
-    pub(super) info: Info,
-    db: u16,
-    fence: Option<fence::Setting>,
+pub(super) struct Window {
+    pub(super) start: Vec<u64>,
+    pub(super) end: Vec<u64>,
 }
 
-impl Master {
-    pub(super) fn new(address: String, slots: SlotSet, mut connection: Connection) -> Master {
-        connection.data_limits.depth_max = REPLY_DEPTH_MAX;
-        Master { address, slots, connection, info: Info::default(), db: 0, fence: None }
-    }
-
-    /// An error reply is an error.
-    pub(super) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Response, String> {
-        match self.connection.call(words) {
-            Ok(Response::Error(why)) | Err(why) => Err(at(&self.address)(why)),
-            Ok(reply) => Ok(reply),
-        }
-    }
-
-    /// Fails if the server is not fenced.
-    pub(super) fn read_fence(&mut self) -> Result<fence::Setting, String> {
-        let setting =
-            fence::Setting::read(&mut self.connection).flatten().map_err(at(&self.address))?;
-        Some(setting)
-            .filter(fence::Setting::is_fence)
-            .ok_or_else(|| format!("{} takes writes again", self.address))
-    }
-
-    /// Returns whether the server has the database.
-    pub(super) fn select(&mut self, db: u16) -> Result<bool, String> {
-        if self.db != db {
-            match self.call(&["SELECT", &db.to_string()]) {
-                Err(why) if why.contains("DB index") || why.contains("cluster mode") => {
-                    return Ok(false);
-                }
-                selected => _ = selected?,
-            }
-            self.db = db;
-        }
-        Ok(true)
-    }
-
-    /// Appends a request. Returns, for each reply, whether the caller wants that reply.
-    fn encode(&self, request: &Request<'_>, is_asking: bool, out: &mut Vec<u8>) -> Vec<bool> {
-        let mut wanted = Vec::new();
-        let mut put = |words: &[&[u8]]| {
-            encode_command(out, words);
-            wanted.push(words != [b"ASKING"]);
-        };
-        let fence = self.fence.as_ref().filter(|_| request.is_write);
-        let is_transaction = fence.is_some() || request.is_write && request.commands.len() > 1;
-        if is_transaction {
-            if is_asking {
-                put(&[b"ASKING"]);
-            }
-            put(&[b"MULTI"]);
-        }
-        let mut head: &[&[u8]] = &[];
-        let script = [b"EVAL", CALL, b"1", request.key];
-        if let Some(fence) = fence {
-            put(&[b"CONFIG", b"SET", fence.name.as_bytes(), b"0"]);
-            head = &script;
-        }
-        for command in &request.commands {
-            if is_asking && !is_transaction {
-                put(&[b"ASKING"]);
-            }
-            put(&Vec::from_iter(head.iter().copied().chain(command.iter().map(Vec::as_slice))));
-        }
-        if let Some(fence) = fence {
-            put(&[b"CONFIG", b"SET", fence.name.as_bytes(), fence.value.as_bytes()]);
-        }
-        if is_transaction {
-            put(&[b"EXEC"]);
-        }
-        wanted
-    }
-}
+/// Commands for one master, with one of their keys.
+type Routed<'a> = (usize, &'a [u8], Vec<&'a Command>);
 
 #[derive(Debug)]
 pub(super) struct Side {
     pub(super) masters: Vec<Master>,
-    /// As of the last [`Side::refresh`].
+    /// As of the last [`Side::refresh`], as is `room`.
     pub(super) grouping: Grouping,
+    pub(super) room: Room,
+    room_of_clients: Room,
+    /// Keys may move between masters, and a command takes keys of one slot only.
+    pub(super) is_cluster: bool,
+    /// The replication streams are followed, so reads ask for their offsets.
+    pub(super) has_offsets: bool,
     /// The oldest major version of Redis among the masters.
     pub(super) version: u32,
     /// Bounds the replies. 0: no limit.
@@ -138,12 +75,18 @@ impl Side {
         let mut side = Side {
             masters,
             grouping: Grouping::NONE,
+            room: Room::UNLIMITED,
+            room_of_clients: Room::UNLIMITED,
+            is_cluster: false,
+            has_offsets: false,
             version: 0,
             bytes_per_second: 0,
             signals: Arc::clone(signals),
         };
         side.refresh()?;
         side.version = side.masters.iter().map(|it| it.info.major_version()).min().unwrap_or(0);
+        side.is_cluster =
+            side.masters.len() > 1 || side.masters.iter().any(|it| it.info.is_cluster());
         Ok(side)
     }
 
@@ -153,21 +96,29 @@ impl Side {
         layout: &Layout,
         is_fenced: bool,
     ) -> Result<Side, String> {
-        let mut masters = Vec::new();
+        let (mut masters, mut room_of_clients) = (Vec::new(), Room::UNLIMITED);
         for (address, slots) in &layout.masters {
             let mut master = Master::new(address.clone(), slots.clone(), server.connect(address)?);
-            master.fence = is_fenced.then(|| master.read_fence()).transpose()?;
+            let fence = is_fenced.then(|| master.read_fence()).transpose()?;
+            master.writing = fence.map_or(Writing::Marked, Writing::Fenced);
+            let room = Room::of_clients(&mut master.connection).map_err(at(address))?;
+            room_of_clients = room_of_clients.min(room);
             masters.push(master);
         }
-        Side::new(masters, &server.signals)
+        let side = Side::new(masters, &server.signals)?;
+        Ok(Side { room: side.room.min(room_of_clients), room_of_clients, ..side })
     }
 
-    /// Asks each master for its INFO. Fails if a master has lost its role or is loading, or if its clock was set.
+    /// Asks each master for its INFO. Fails if a master has lost its role or is loading, or if its clock
+    /// or its key groups were set.
     pub(super) fn refresh(&mut self) -> Result<(), String> {
         for Master { address, connection, info, .. } in &mut self.masters {
             let former = std::mem::replace(info, connection.info().map_err(at(address))?);
             if clock_steps(&former).is_some() && clock_steps(&former) != clock_steps(info) {
                 return Err(format!("the clock of {address} was set"));
+            }
+            if former.fields().next().is_some() && grouping(&former) != grouping(info) {
+                return Err(format!("the key groups of {address} have changed"));
             }
             if info.field("role") == Some("slave") {
                 return Err(format!("{address} has become a replica"));
@@ -176,13 +127,35 @@ impl Side {
                 return Err(format!("{address} is loading its data"));
             }
         }
-        let text = self.masters.iter().find_map(|it| it.info.field(Grouping::INFO_FIELD));
+        let rooms = self.masters.iter().map(|master| Room::of_memory(&master.info));
+        self.room = rooms.fold(self.room_of_clients, Room::min);
+        let text = self.masters.iter().find_map(|it| grouping(&it.info));
         self.grouping = text.and_then(|it| Grouping::parse(it.as_bytes())).unwrap_or_default();
         Ok(())
     }
 
     pub(super) fn sum(&self, of: impl Fn(&Info) -> u64) -> u64 {
         self.masters.iter().map(|master| of(&master.info)).fold(0, u64::saturating_add)
+    }
+
+    pub(super) fn evicted(&self) -> u64 {
+        self.sum(|info| info.number("evicted_keys").unwrap_or(0))
+    }
+
+    pub(super) fn is_fenced(&self) -> bool {
+        self.masters.first().is_some_and(|it| matches!(it.writing, Writing::Fenced(_)))
+    }
+
+    /// The index of the key's master.
+    pub(super) fn owner(&self, key: &[u8]) -> usize {
+        let slot = self.is_cluster.then(|| self.grouping.slot_of(key));
+        slot.and_then(|slot| self.masters.iter().position(|it| it.slots.contains(slot)))
+            .unwrap_or(0)
+    }
+
+    /// Whether one command may have both keys.
+    pub(super) fn are_together(&self, a: &[u8], b: &[u8]) -> bool {
+        !self.is_cluster || self.grouping.slot_of(a) == self.grouping.slot_of(b)
     }
 
     pub(super) fn dbs(&self) -> BTreeSet<u16> {
@@ -201,54 +174,131 @@ impl Side {
         commands: impl Fn(&[u8]) -> Vec<Command>,
     ) -> Result<Vec<Vec<Response>>, String> {
         let requests =
-            keys.iter().map(|key| Request { key, commands: commands(key), is_write: false });
-        self.run(&Vec::from_iter(requests))
+            Vec::from_iter(keys.iter().map(|key| Request { key, commands: commands(key) }));
+        Ok(self.run(&requests, Purpose::Read, false)?.0)
     }
 
-    /// Returns the replies to each request. An error reply that is not about its key is an error.
-    pub(super) fn run(&mut self, requests: &[Request<'_>]) -> Result<Vec<Vec<Response>>, String> {
-        let begun = Instant::now();
-        let mut outputs = vec![Vec::new(); self.masters.len()];
-        let mut sent = Vec::with_capacity(requests.len());
-        for request in requests {
-            let slot = self.grouping.slot_of(request.key);
-            let index = self.masters.iter().position(|it| it.slots.contains(slot)).unwrap_or(0);
-            sent.push((index, self.masters[index].encode(request, false, &mut outputs[index])));
+    /// As [`Side::ask`]. There is a window if the side has offsets.
+    pub(super) fn ask_in_window(
+        &mut self,
+        keys: &[&[u8]],
+        commands: impl Fn(&[u8]) -> Vec<Command>,
+    ) -> Result<(Vec<Vec<Response>>, Option<Window>), String> {
+        let requests =
+            Vec::from_iter(keys.iter().map(|key| Request { key, commands: commands(key) }));
+        self.run(&requests, Purpose::Read, self.has_offsets)
+    }
+
+    /// Runs each request as a transaction. Only the errors among the replies are of interest.
+    pub(super) fn write(&mut self, requests: &[Request<'_>]) -> Result<Vec<Vec<Response>>, String> {
+        Ok(self.run(requests, Purpose::Replace, false)?.0)
+    }
+
+    /// Runs commands, each given with its key. Returns a reply for each command.
+    /// A redirect stays an error, because following it could change the order of the commands.
+    pub(super) fn apply(
+        &mut self,
+        commands: &[(&[u8], &Command)],
+    ) -> Result<Vec<Response>, String> {
+        let needs_slots = self.is_cluster && self.is_fenced();
+        let mut groups = BTreeMap::<_, Vec<usize>>::new();
+        for (at, (key, _)) in commands.iter().enumerate() {
+            let slot = needs_slots.then(|| self.grouping.slot_of(key).get());
+            groups.entry((self.owner(key), slot)).or_default().push(at);
         }
-        for (master, output) in self.masters.iter_mut().zip(&outputs) {
-            master.connection.write(output).map_err(at(&master.address))?;
+        let routed = groups.iter().map(|((owner, _), group)| {
+            (*owner, commands[group[0]].0, group.iter().map(|at| commands[*at].1).collect())
+        });
+        let received = self.exchange(&Vec::from_iter(routed), Purpose::Replay, false)?;
+        let mut all = vec![Response::Null; commands.len()];
+        for (group, mut replies) in groups.values().zip(received) {
+            if self.is_fenced() {
+                let [Response::Array(of_script)] = &mut replies[..] else { continue };
+                replies = std::mem::take(of_script);
+            }
+            group.iter().zip(replies).for_each(|(at, reply)| all[*at] = reply);
         }
-        let received = sent.iter().map(|(index, wanted)| self.receive(*index, wanted));
-        let mut all = received.collect::<Result<Vec<_>, _>>()?;
-        for ((request, (index, _)), replies) in requests.iter().zip(sent).zip(&mut all) {
-            self.follow_redirects(request, index, replies)?;
-        }
-        self.throttle(begun, all.iter().flatten());
         Ok(all)
     }
 
-    fn receive(&mut self, index: usize, wanted: &[bool]) -> Result<Vec<Response>, String> {
-        let Master { address, connection, .. } = &mut self.masters[index];
-        let replies = connection.replies(wanted.len()).map_err(at(address))?;
-        Ok(replies
-            .into_iter()
-            .zip(wanted)
-            .filter_map(|(it, is_wanted)| is_wanted.then_some(it))
-            .collect())
+    /// The present offset of each master's stream.
+    pub(super) fn ends(&mut self) -> Result<Vec<u64>, String> {
+        let question = command(&[b"INFO", b"replication"]);
+        let replies = self.exchange(&self.to_all(&question), Purpose::Read, false)?;
+        self.offsets(&replies)
     }
 
+    fn to_all<'c>(&self, command: &'c Command) -> Vec<Routed<'c>> {
+        (0..self.masters.len()).map(|index| (index, &[][..], vec![command])).collect()
+    }
+
+    fn offsets(&self, replies: &[Vec<Response>]) -> Result<Vec<u64>, String> {
+        let offset = |(master, replies): (&Master, &Vec<Response>)| {
+            position_in(&replies[0]).map(|it| it.offset).map_err(at(&master.address))
+        };
+        self.masters.iter().zip(replies).map(offset).collect()
+    }
+
+    /// Returns the replies to each request. An error reply that is not about its key is an error.
+    fn run(
+        &mut self,
+        requests: &[Request<'_>],
+        purpose: Purpose,
+        has_window: bool,
+    ) -> Result<(Vec<Vec<Response>>, Option<Window>), String> {
+        let (begun, question) = (Instant::now(), command(&[b"INFO", b"replication"]));
+        let edge = if has_window { self.to_all(&question) } else { Vec::new() };
+        let routed =
+            requests.iter().map(|it| (self.owner(it.key), it.key, it.commands.iter().collect()));
+        let routed = Vec::from_iter(edge.iter().cloned().chain(routed).chain(edge.iter().cloned()));
+        let mut all = self.exchange(&routed, purpose, false)?;
+        let mut end = self.offsets(&all.split_off(edge.len() + requests.len()))?;
+        let start = self.offsets(&Vec::from_iter(all.drain(..edge.len())))?;
+        let mut is_redirected = false;
+        for (request, replies) in routed.into_iter().skip(edge.len()).zip(&mut all) {
+            is_redirected |= self.follow_redirects(request, purpose, replies)?;
+        }
+        if has_window && is_redirected {
+            end = self.ends()?;
+        }
+        self.throttle(begun, all.iter().flatten());
+        Ok((all, has_window.then_some(Window { start, end })))
+    }
+
+    fn exchange(
+        &mut self,
+        requests: &[Routed<'_>],
+        purpose: Purpose,
+        is_asking: bool,
+    ) -> Result<Vec<Vec<Response>>, String> {
+        let checks_fence = purpose != Purpose::Read && self.is_fenced();
+        let expected = Vec::from_iter(requests.iter().map(|(index, key, commands)| {
+            (*index, self.masters[*index].queue((key, commands), purpose, is_asking))
+        }));
+        for master in self.masters.iter_mut().filter(|master| master.has_output()) {
+            checks_fence.then(|| master.read_fence()).transpose()?;
+            master.send()?;
+        }
+        let received = expected.iter().map(|(index, it)| self.masters[*index].receive(it));
+        let all = received.collect::<Result<_, _>>()?;
+        self.masters.iter_mut().try_for_each(Master::respect_lifting).map(|()| all)
+    }
+
+    /// Returns whether there was a redirect.
     fn follow_redirects(
         &mut self,
-        request: &Request<'_>,
-        mut index: usize,
+        (mut index, key, commands): Routed<'_>,
+        purpose: Purpose,
         replies: &mut Vec<Response>,
-    ) -> Result<(), String> {
-        for _ in 0..REDIRECTS_COUNT_MAX {
-            let Some(error) = first_error(replies) else { return Ok(()) };
+    ) -> Result<bool, String> {
+        for count in 0..REDIRECTS_COUNT_MAX {
+            let Some(error) = first_error(replies) else { return Ok(count > 0) };
             let reporter = &self.masters[index].address;
             let failed = || format!("{reporter}: {error:.200}");
             let (is_asking, target) = match error.split(' ').collect::<Vec<_>>()[..] {
-                ["ERR" | "WRONGTYPE" | "NOPERM" | "OOM", ..] => return Ok(()),
+                ["ERR" | "WRONGTYPE" | "NOPERM" | "OOM", ..] => return Ok(count > 0),
+                // Before Redis 7, the errors in a script have no code.
+                ["@user_script:", ..] => return Ok(count > 0),
                 [kind @ ("ASK" | "MOVED"), _, target] => (kind == "ASK", target),
                 _ => return Err(failed()),
             };
@@ -256,14 +306,12 @@ impl Side {
             let target = address_seen_from(reporter, host, port);
             index = self.masters.iter().position(|it| it.address == target).ok_or_else(failed)?;
             if !is_asking {
-                let slot = self.grouping.slot_of(request.key);
+                let slot = self.grouping.slot_of(key);
                 self.masters.iter_mut().for_each(|master| master.slots.remove(slot));
                 self.masters[index].slots.insert(slot);
             }
-            let mut output = Vec::new();
-            let wanted = self.masters[index].encode(request, is_asking, &mut output);
-            self.masters[index].connection.write(&output).map_err(at(&target))?;
-            *replies = self.receive(index, &wanted)?;
+            *replies =
+                self.exchange(&[(index, key, commands.clone())], purpose, is_asking)?.remove(0);
         }
         Err("the masters of the cluster do not agree on the owner of a slot".to_owned())
     }
@@ -287,6 +335,10 @@ pub(super) fn clock_steps(info: &Info) -> Option<u64> {
     info.number("pollux_clock_steps")
 }
 
+pub(super) fn grouping(info: &Info) -> Option<&str> {
+    info.field(Grouping::INFO_FIELD)
+}
+
 /// Also looks into the reply of EXEC.
 pub(super) fn first_error(replies: &[Response]) -> Option<&str> {
     replies.iter().find_map(|reply| match reply {
@@ -296,23 +348,8 @@ pub(super) fn first_error(replies: &[Response]) -> Option<&str> {
     })
 }
 
-/// About the size of a reply on the network.
-fn bytes_of(reply: &Response) -> usize {
-    8 + match reply {
-        Response::Array(items) => items.iter().map(bytes_of).sum(),
-        reply => reply.as_bytes().map_or(0, <[u8]>::len),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::keys::link::tests::{nested, with_replies};
-
-    #[test]
-    fn replies_have_at_most_five_levels() {
-        let (_server, connection) = with_replies(&[5, 6].map(nested).concat());
-        let mut master = Master::new("old".to_owned(), SlotSet::all(), connection);
-        assert_eq!([(); 2].map(|()| master.call(&["PING"]).is_ok()), [true, false]);
-    }
+/// Reads the reply of INFO.
+pub(super) fn position_in(reply: &Response) -> Result<Position, String> {
+    let text = String::from_utf8_lossy(reply.as_bytes().unwrap_or_default());
+    Position::end_of(&Info::from(text.into_owned()))
 }

@@ -1,5 +1,8 @@
 //! The check before a migration. Nothing is changed on either side.
 
+mod cost;
+mod omissions;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -11,9 +14,9 @@ use wire::resp::response::Response;
 
 use super::feed::{EVENTS_PATTERN, EVENTS_SETTING};
 use super::read::{shortened, time_of};
-use super::scan;
 use super::server::{Server, address_seen_from, at};
 use super::side::{Master, Side};
+use super::{libraries, method, scan};
 use crate::keys::{Running, link};
 
 /// Deadlines are copied as times of day, so clocks should agree within this time, ms.
@@ -61,23 +64,38 @@ pub(crate) fn survey(
     let mut survey = Survey { addresses, sentinels, master_name, ..Survey::default() };
     survey.plan.server = describe(&side, layout.is_cluster)?;
     survey.plan.keys = side.sum(Info::keys);
-    survey.plan.data_bytes =
-        side.sum(|it| it.number("used_memory_dataset").or(it.number("used_memory")).unwrap_or(0));
+    survey.plan.data_bytes = side.sum(method::data_bytes);
+    survey.version =
+        format!("{:.20}", side.masters[0].info.field("redis_version").unwrap_or_default());
     survey.plan.events = options.events;
     survey.last_db = side.dbs().into_iter().rfind(|db| options.filter.has_db(*db)).unwrap_or(0);
     for master in &mut side.masters {
         let address = master.address.clone();
         check_reads(master, &options.filter, &mut survey).map_err(at(&address))?;
         check_feed(master, server.connect(&address)?, &mut survey).map_err(at(&address))?;
+        survey.maxmemory =
+            survey.maxmemory.saturating_add(maxmemory(master).map_err(at(&address))?);
         check_use(master, &mut survey.plan.warnings).map_err(at(&address))?;
     }
     survey.plan.warnings.extend(check_selection(&mut side, &options.filter)?);
     read_settings(&mut side.masters[0].connection, &mut survey)?;
-    check_instance(instance, &side, &options.filter, &mut survey)?;
+    cost::describe(&mut side, options, &mut survey.plan)?;
+    check_instance(instance, &mut side, &options.filter, &mut survey)?;
     for texts in [&mut survey.obstacles, &mut survey.plan.warnings] {
         *texts = BTreeSet::from_iter(texts.drain(..)).into_iter().collect();
     }
+    let infos = Vec::from_iter(side.masters.iter().map(|master| &master.info));
+    survey.plan.warnings.splice(..0, omissions::warnings(&infos));
     Ok(survey)
+}
+
+/// Hosted services refuse CONFIG, and the INFO of old versions lacks the setting.
+fn maxmemory(master: &mut Master) -> Result<u64, String> {
+    if let Some(bytes) = master.info.number("maxmemory") {
+        return Ok(bytes);
+    }
+    let words = master.connection.list(&["CONFIG", "GET", "maxmemory"])?;
+    Ok(words.get(1).and_then(|it| it.parse().ok()).unwrap_or(0))
 }
 
 /// If the first address is that of a Sentinel, finds the name of the master and the other Sentinels.
@@ -309,19 +327,29 @@ fn read_settings(connection: &mut Connection, survey: &mut Survey) -> Result<(),
 
 fn check_instance(
     instance: Running<'_>,
-    old: &Side,
+    old: &mut Side,
     filter: &KeyFilter,
     survey: &mut Survey,
 ) -> Result<(), String> {
+    let wanted = libraries::list(old)?;
     for node in instance.masters {
         let (mut connection, _) =
-            link::connect(node, (instance.cluster, instance.access), None, &Arc::default())?;
+            link::connect(node, (instance.cluster, instance.access), &[], &Arc::default())?;
         let info = connection.info()?;
         if old.masters.iter().any(|master| master.info.field("run_id") == info.field("run_id")) {
             return Err("that address leads to the instance itself".to_owned());
         }
         survey.instance_keys += info.keys();
         let mut master = Master::new(node.node.to_string(), node.slots.clone(), connection);
+        let mut rivals = libraries::of_master(&mut master)?;
+        rivals.retain(|own| wanted.iter().any(|it| it.conflicts_with(own)));
+        if !rivals.is_empty() {
+            survey.plan.warnings.push(format!(
+                "libraries of the old server {} these libraries of the instance, which use the same names: {}",
+                if filter.is_all() { "replace" } else { "are not copied over" },
+                named(rivals.iter().map(|it| &it.name))
+            ));
+        }
         for db in info.databases().map(|it| it.db).filter(|db| filter.has_db(*db)) {
             let mut cursor = Some(0);
             while let Some(from) = cursor.filter(|_| !survey.has_selected_keys) {

@@ -8,7 +8,7 @@ use base::{Times, UnixMs};
 use image::{decode, encode};
 use store::digest::of_foreign;
 use store::{Body, Hash, Stream, Thresholds, Value};
-use wire::rdb::dump;
+use wire::rdb::{dump, load};
 use wire::stream::StreamId;
 
 use super::side::{Command, INSTANCE_VERSION, command};
@@ -32,7 +32,12 @@ pub(super) struct Item {
 impl Item {
     /// `None`: the payload is not understood.
     pub(super) fn of_dump(payload: &[u8], deadline: Option<UnixMs>) -> Option<Item> {
-        let body = match decode::body(&mut dump::open(payload).ok()?, &Thresholds::default())? {
+        Item::of_value(dump::open(payload).ok()?, deadline)
+    }
+
+    /// `None`: no key can have this value.
+    pub(super) fn of_value(mut value: load::Value, deadline: Option<UnixMs>) -> Option<Item> {
+        let body = match decode::body(&mut value, &Thresholds::default())? {
             Body::Inline(bytes) => Body::Large(Box::new(bytes.to_vec())),
             Body::Int(number) => Body::Int(number),
             Body::Large(bytes) => Body::Large(bytes),
@@ -51,8 +56,8 @@ impl Item {
         Some(Item { contents: Contents::Fetched(Box::new(fetched)), deadline })
     }
 
-    pub(super) fn is_in_parts(&self) -> bool {
-        matches!(self.contents, Contents::Fetched(_))
+    pub(super) fn may_expire(&self) -> bool {
+        self.deadline.is_some()
     }
 
     fn value(&self) -> Value<'_> {
@@ -257,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_commands_for_redis_5_rebuild_a_stream() {
+    fn a_stream_is_read_in_parts_and_rebuilt_for_redis_5() {
         let Some(redis) = needs("redis-server", RedisServer::start()) else { return };
         let mut client = Client::connect(&redis.address()).unwrap();
         for change in [
@@ -276,6 +281,8 @@ mod tests {
             let original = read(&mut client, b"s");
             let difference =
                 |copy: Option<Item>| Difference::of(original.as_ref(), copy.as_ref(), UnixMs(0));
+            let parts = Fetched::read(&mut |words| client.call(words), b"stream", b"s", 1).unwrap();
+            assert_eq!(difference(Item::of_parts(parts.unwrap(), None)), None, "{change}");
             assert!(difference(read(&mut client, b"copy")).is_some(), "{change}");
             for words in commands(b"copy", None, original.as_ref(), 5) {
                 let reply = client.call(&Vec::from_iter(words.iter().map(Vec::as_slice))).unwrap();

@@ -92,7 +92,9 @@ impl Source {
         }
         let ttl_ms = settings.repl_backlog_ttl_seconds.saturating_mul(1000);
         let since = *self.lonely_since.get_or_insert(now);
-        if ttl_ms > 0 && !keys.is_replica() && now.ms_since(since) >= ttl_ms {
+        // A migration opens the stream before its feed connects.
+        let is_needed = keys.is_replica() || keys.reservation.is_some();
+        if ttl_ms > 0 && !is_needed && now.ms_since(since) >= ttl_ms {
             keys.stream_mut().close();
         }
     }

@@ -1,24 +1,29 @@
 //! Begins a session: connects to both sides, and decides whether the backlog is still valid.
 
-use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
 use api::{MigrationMaster, MigrationOrder, MigrationWork};
-use base::Slot;
 use base::clock::unix_ms;
-use remote::{Info, Signals};
+use remote::{Connection, Info, Signals};
 
-use super::{Round, Session, evicted};
+use super::audit::Audit;
+use super::follow::Round;
+use super::{Session, guard};
+use crate::migrate::Halt;
 use crate::migrate::backlog::Backlog;
 use crate::migrate::context::Context;
 use crate::migrate::copier::Copier;
-use crate::migrate::feed::Feeds;
-use crate::migrate::server::{Layout, Server, has_all_slots};
-use crate::migrate::side::{INSTANCE_VERSION, Master, Side, clock_steps};
-use crate::migrate::{Halt, fence, libraries};
+use crate::migrate::feed::{Feed, Start};
+use crate::migrate::method::why_no_snapshot;
+use crate::migrate::replay::{Origin, Replayer};
+use crate::migrate::scan::Scan;
+use crate::migrate::server::{Server, has_all_slots};
+use crate::migrate::side::{INSTANCE_VERSION, Master, Side, clock_steps, grouping};
+use crate::migrate::snapshot::Snapshots;
 
-const NO_MASTER: &str = "a shard of the instance has no master";
+pub(super) const NO_MASTER: &str = "a shard of the instance has no master";
 
 pub(super) fn open<'s, 'o>(
     context: &'s mut Context<'o>,
@@ -29,84 +34,109 @@ pub(super) fn open<'s, 'o>(
     let client_name = format!("pollux-migration:{cluster}:{name}:{}-{}", order.ticket, unix_ms().0);
     let mut server = Server::new(&order.server, client_name, Arc::clone(signals))?;
     let layout = server.layout()?;
-    fence(context, &server, &layout)?;
-    check_not_paused(context)?;
+    guard::fence(context, backlog, &server, &layout)?;
+    guard::check_not_paused(context)?;
+    let is_paused = guard::pause(context).is_some();
     // The instance comes second, because its masters confirm the ticket.
-    let old = Side::of_server(&server, &layout, order.fence == Some(true))?;
+    let old = Side::of_server(&server, &layout, order.fence == Some(true) && !is_paused)?;
     let masters = with_slots(&order);
     let instance = instance_side(context, &masters, signals)?;
-    let identity = identity(&order, &old, &instance);
     let (mut from, mut to) = if order.is_cut_over { (instance, old) } else { (old, instance) };
+    if order.complete_keys.is_some() && !is_paused {
+        context.progress.loss = backlog.acquaintance.examine_sides(&mut from, &mut to, &order)?;
+        guard::check_not_paused(context)?;
+    }
 
     let connect = |index: usize| match order.is_cut_over {
         true => context.connect(masters[index], signals).map(|(connection, _)| connection),
         false => server.connect(&layout.masters[index].0),
     };
-    let positions = if backlog.context == identity { &backlog.positions[..] } else { &[] };
-    let is_events = order.options.events && !order.is_cut_over;
-    let feeds = Feeds::start(&mut from, &connect, positions, (&order.options.filter, is_events))?;
-    if !feeds.is_resumed {
-        context.progress.loss = loss(&order, &from, &to);
-        check_not_paused(context)?;
-        *backlog = Backlog {
-            context: identity,
-            needs_scan: true,
-            is_inexact: is_events,
-            ..Backlog::default()
-        };
-    }
-    tracing::info!(
-        instance = name,
-        is_resumed = feeds.is_resumed,
-        order.is_cut_over,
-        "the migration copies keys"
-    );
+    from.has_offsets = !order.options.events || order.is_cut_over;
+    let (feeds, snapshots) = start_feeds(&context.work, backlog, (&mut from, &mut to), &connect)?;
+    from.refresh()?;
+    backlog.acquaintance.remember(&from, &to);
+    backlog.save(&context.work.file);
+    let replayed = if backlog.is_current { vec![0; feeds.len()] } else { from.ends()? };
+    let origins = from.masters.iter().zip(replayed).map(|(master, replays_after)| Origin {
+        slots: master.slots.clone(),
+        replays_after,
+        witness: None,
+    });
+    let mut replayer = Replayer::default();
+    (replayer.origins, replayer.is_off) = (origins.collect(), is_paused);
+    replayer.observe(&from, &to);
     if !order.is_cut_over {
-        libraries::copy(&mut from, &mut to)?;
+        context.copy_libraries(&mut from, &mut to)?;
     }
-    let now = Instant::now();
     Ok(Session {
+        rounds_cover: context.copied_until(backlog),
+        copied_before: context.progress.copied,
+        evicted_before: to.evicted(),
+        audit: (!from.has_offsets).then(|| Audit::new(&from)),
+        copier: Copier::new(from, to, !order.is_cut_over),
         context,
         backlog,
         server,
         layout,
-        evicted_before: evicted(&to),
-        copier: Copier::new(from, to, !order.is_cut_over),
         feeds,
-        round: Round { last: None, begun: now, positions: Vec::new() },
-        copied_until: now,
-        looked_at: now,
-        dbs: BTreeSet::new(),
+        replayer,
+        snapshots,
+        round: Round::first(),
+        looked_at: Instant::now(),
         late_changes: None,
         is_proven: false,
     })
 }
 
-/// Sets the old server's fence as ordered. This needs only the master on this host.
-pub(super) fn fence(
-    context: &mut Context<'_>,
-    server: &Server,
-    layout: &Layout,
-) -> Result<(), Halt> {
-    let order = &context.work.order;
-    let own = order.masters.first().ok_or_else(|| NO_MASTER.to_owned())?;
-    fence::apply(server, layout, order.fence, &|| context.confirm(own, &server.signals))?;
-    context.progress.fenced_order = order.number;
-    context.report();
-    Ok(())
-}
-
-/// A loss is reported until the order shows that the config servers have stored it.
-fn check_not_paused(context: &mut Context<'_>) -> Result<(), Halt> {
-    let MigrationWork { order, instance: name, .. } = &context.work;
-    context.progress.loss.take_if(|_| order.paused.is_some() || order.complete_keys.is_none());
-    let Some(why) = order.paused.as_ref().or(context.progress.loss.as_ref()) else { return Ok(()) };
-    let (side, option) =
-        if order.is_cut_over { ("old server", "") } else { ("instance", " --without-cutover") };
-    Err(Halt::Refused(format!(
-        "{why}, so the {side} keeps its keys. To leave it so: `pollux migrate finish {name}{option}`. \
-         To overwrite them: `pollux migrate verify {name} --repair`"
-    )))
+/// Continues at the backlog's positions if that is possible. Otherwise a snapshot or a scan must bring all keys.
+fn start_feeds(
+    MigrationWork { order, file, instance, .. }: &MigrationWork,
+    backlog: &mut Backlog,
+    (from, to): (&mut Side, &mut Side),
+    connect: &dyn Fn(usize) -> Result<Connection, String>,
+) -> Result<(Vec<Feed>, Option<Snapshots>), String> {
+    let (ticket, masters) = (format!("{} ", order.ticket), identity(order, from, to));
+    let turn = backlog.turn.take().filter(|it| it.was_cut_over != order.is_cut_over);
+    if let Some(turn) = turn.filter(|_| !backlog.context.is_empty()) {
+        (backlog.context, backlog.positions) =
+            (format!("{ticket}{}", turn.masters), turn.positions);
+        (backlog.is_current, backlog.is_inexact) = (true, false);
+    }
+    // A master forks only once for a process, however often the copy is interrupted.
+    let is_first = order.complete_keys.is_none() && !backlog.context.starts_with(&ticket);
+    let uses_snapshots = is_first
+        && !order.is_cut_over
+        && backlog.aside.is_none()
+        && why_no_snapshot(from, &order.options).is_none();
+    let context = ticket + &masters;
+    let wanted = if backlog.context == context { &backlog.positions[..] } else { &[] };
+    let (dir, mut feeds) = (file.parent().unwrap_or(Path::new(".")), Vec::new());
+    for (index, master) in from.masters.iter_mut().enumerate() {
+        let start = match (from.has_offsets, uses_snapshots) {
+            (false, _) => Start::Events,
+            (true, true) => Start::Snapshot,
+            (true, false) => Start::Stream(wanted.get(index)),
+        };
+        feeds.push(Feed::start(master, || connect(index), start, dir)?);
+    }
+    let is_resumed = from.has_offsets && feeds.iter().map(|feed| &feed.position).eq(wanted);
+    if !is_resumed {
+        backlog.context = context;
+        backlog.begin_anew(!from.has_offsets);
+    }
+    if uses_snapshots {
+        // Keys that the instance had before are in no snapshot.
+        backlog.scan = Scan::new(from, to, &order.options.filter)?.of_copies();
+        backlog.needs_scan = false;
+    }
+    tracing::info!(
+        instance,
+        is_resumed,
+        uses_snapshots,
+        order.is_cut_over,
+        "the migration copies keys"
+    );
+    Ok((feeds, uses_snapshots.then(|| Snapshots::new(from.sum(Info::keys)))))
 }
 
 pub(super) fn with_slots(order: &MigrationOrder) -> Vec<&MigrationMaster> {
@@ -130,36 +160,15 @@ fn instance_side(
     Ok(side)
 }
 
-/// See [`Backlog::context`].
-fn identity(order: &MigrationOrder, old: &Side, instance: &Side) -> String {
+/// The part of [`Backlog::context`] after the ticket. It is the same in both directions.
+pub(super) fn identity(order: &MigrationOrder, from: &Side, to: &Side) -> String {
+    let (old, instance) = if order.is_cut_over { (to, from) } else { (from, to) };
     let shards = order.masters.iter().map(|it| format!("{} {}", it.epoch, it.node.slots));
     let processes = old.masters.iter().chain(&instance.masters);
     let processes = processes.map(|Master { address, info, .. }| {
-        format!("{address} {:?} {:?}", info.field("run_id"), clock_steps(info))
+        let groups = grouping(info).unwrap_or_default();
+        format!("{address} {:?} {:?}{groups}", info.field("run_id"), clock_steps(info))
     });
-    let own = format!("{} {}", order.ticket, order.options.skip_unknown_types);
+    let own = order.options.skip_unknown_types.to_string();
     Vec::from_iter([own].into_iter().chain(shards).chain(processes)).join(";")
-}
-
-/// Finds a master that has come back with less than half of its keys. The receiving side may then have the only copy.
-fn loss(order: &MigrationOrder, from: &Side, to: &Side) -> Option<String> {
-    let (complete, copies) = (order.complete_keys?, to.sum(Info::keys));
-    // Otherwise the receiving side also has keys of its own.
-    let is_mirror = order.options.filter.is_all() && !order.options.skip_unknown_types;
-    let expected = if is_mirror { copies } else { copies.min(complete) };
-    let missing = expected.saturating_sub(from.sum(Info::keys));
-    let seconds = unix_ms().0.saturating_sub(order.since.0) / 1000;
-    let emptied = from.masters.iter().find(|master| {
-        let half =
-            expected.saturating_mul(master.slots.len() as u64).div_ceil(2 * Slot::COUNT as u64);
-        let is_young = master.info.number("uptime_in_seconds").is_none_or(|up| up <= seconds + 1);
-        // A replica may have copied an empty master before its promotion.
-        let was_promoted = master.info.number("second_repl_offset").is_some();
-        (is_young || was_promoted) && master.info.keys() < half && missing >= half
-    })?;
-    Some(format!(
-        "{} has come back with {} keys, and seems to have lost its data",
-        emptied.address,
-        emptied.info.keys()
-    ))
 }

@@ -70,6 +70,18 @@ impl Load {
         }
     }
 
+    /// Writes so many keys that the first copy is a snapshot.
+    pub(super) fn fill(&self, address: &str) {
+        let mut clients = BTreeMap::new();
+        for tag in 1..=TAGS {
+            let pairs = (0..1000 / TAGS).map(|number| format!(" {{{tag}}}first{number} {number}"));
+            let write = format!("MSET{}", String::from_iter(pairs));
+            for server in [address, &self.judge.address()] {
+                assert!(is_acknowledged(&mut clients, server, &write));
+            }
+        }
+    }
+
     /// Writes to `address` before and during `work`. A refused write is left out.
     pub(super) fn during<T>(&self, address: &str, work: impl FnOnce() -> T) -> T {
         let is_stopped = AtomicBool::new(false);

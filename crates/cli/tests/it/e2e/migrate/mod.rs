@@ -1,6 +1,7 @@
 //! `pollux migrate` with real servers of Redis.
 
 mod files;
+mod guest;
 mod load;
 mod refusals;
 mod sources;

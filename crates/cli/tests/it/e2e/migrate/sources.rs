@@ -65,6 +65,7 @@ fn there_and_back(site: &Site, load: &Load, old: &str, meanwhile: impl FnOnce() 
         assert_eq!(switched["comparison"]["differing"]["count"], 0, "{switched}");
         println!("{verb}: no writes for {} ms", switched["unavailable_ms"]);
     };
+    load.fill(old);
     let masters = load.during(old, || {
         site.run_line(&format!("migrate start default --from redis://{old}"));
         assert_eq!(text(&endpoint, "SET early 1"), "READONLY");
@@ -99,14 +100,60 @@ fn there_and_back(site: &Site, load: &Load, old: &str, meanwhile: impl FnOnce() 
 }
 
 fn from_one_server(site: &Site, old: &RedisServer, judge: RedisServer) {
+    send(&old.address(), "CONFIG SET repl-diskless-sync-delay 0");
     there_and_back(site, &Load::new(judge), &old.address(), || vec![old.address()]);
 }
 
 #[test]
-fn a_server_moves_to_shards_and_back_without_a_fork() {
-    let Some((old, judge)) = redis("--repl-diskless-sync-delay 60").zip(redis("")) else { return };
+fn a_server_moves_to_shards_and_back_with_one_fork() {
+    let Some((old, judge)) = redis("").zip(redis("")) else { return };
     from_one_server(&cluster::running(POLLUX, &["--shards", "2"]), &old, judge);
-    assert!(text(&old.address(), "INFO stats").contains("total_forks:0"));
+    assert!(text(&old.address(), "INFO stats").contains(r"total_forks:1\r"));
+}
+
+/// How often the server has run these commands.
+fn calls(address: &str, commands: &[&str]) -> u64 {
+    let statistics = text(address, "INFO commandstats");
+    let of =
+        |name: &&str| statistics.split_once(&format!("cmdstat_{name}:calls="))?.1.split_once(',');
+    commands.iter().filter_map(of).map(|(count, _)| count.parse::<u64>().unwrap()).sum()
+}
+
+#[test]
+fn a_change_of_a_large_key_is_sent_as_a_change_in_both_directions() {
+    const FILL: &str = "EVAL for\ti=1,9000\tdo\tredis.call('RPUSH','l',i)redis.call('ZADD','z',i,i)\
+        redis.call('XADD','s','*','f',i)redis.call('SET',i%1000,i,'EX',9999)end 0; XGROUP CREATE s g 0";
+    const CHANGES: &str =
+        "RPOPLPUSH l l; XADD s * f v; XREADGROUP GROUP g c COUNT 1 STREAMS s >; ZINCRBY z 1 new";
+    const READS: [&str; 5] = ["dump", "memory|usage", "lrange", "zscan", "xrange"];
+    let Some(server) = redis("--repl-diskless-sync-delay 0") else { return };
+    let (site, old) = (Site::running(POLLUX, &[]), server.address());
+    let new = site.endpoint();
+    let change = |from: &str, to: &str| {
+        let reads = calls(from, &READS);
+        for _ in 0..3 {
+            wait_for(to, "ZSCORE z new", &text(from, CHANGES));
+        }
+        assert_eq!(calls(from, &READS), reads);
+    };
+    send(&old, FILL);
+    site.run_line(&format!("migrate start default --from redis://{old}"));
+    assert!(calls(&old, &READS) < 100, "the first copy is the snapshot");
+    change(&old, &new);
+    assert_eq!(json(&site, "migrate cutover default")["comparison"]["equal"], 1003);
+    change(&new, &old);
+    assert_eq!(json(&site, "migrate verify default")["equal"], 1003);
+
+    // An operator goes back by hand.
+    send(&old, "CONFIG SET min-replicas-to-write 0; SELECT 2; RPUSH orders 7");
+    refused(&site, "migrate back default", "takes writes from other clients");
+    assert_eq!(text(&old, "SELECT 2; RPUSH orders 8"), "2");
+    assert!(refused(&site, "migrate verify default", "differ").contains("orders"));
+    let repaired = json(&site, "migrate verify default --repair");
+    assert_eq!([text(&old, "SELECT 2; EXISTS orders"), text(&old, "DEL z")], ["0", "NOREPLICAS"]);
+    let saved = fs::read_to_string(repaired["set_aside"].as_str().unwrap()).unwrap();
+    let words = Vec::from_iter(saved.lines().filter(|line| !line.starts_with(['*', '$'])));
+    assert_eq!(words.join(" "), "SELECT 2 UNLINK orders RPUSH orders 7 8");
 }
 
 #[test]

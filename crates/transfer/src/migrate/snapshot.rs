@@ -1,0 +1,88 @@
+//! The first copy: writes the keys of each master's snapshot to the receiving side, while the snapshots arrive.
+//!
+//! A key that cannot be written goes into the backlog. If a snapshot cannot be read, the next session scans instead.
+
+use wire::rdb::load::{Entry, Event, Reader, Value};
+
+use super::changes::{Kind, Write};
+use super::feed::Feed;
+use super::replay::Replay;
+use super::side::{Command, bytes_of_command};
+use super::value::{Item, commands};
+
+#[derive(Debug)]
+pub(super) struct Snapshots {
+    /// The index of the feed that is being read.
+    feed: usize,
+    reader: Reader,
+    is_at_end: bool,
+    keys: u64,
+    expected_keys: u64,
+}
+
+impl Snapshots {
+    pub(super) fn new(expected_keys: u64) -> Snapshots {
+        Snapshots { feed: 0, reader: Reader::new(), is_at_end: false, keys: 0, expected_keys }
+    }
+
+    pub(super) fn percent(&self) -> u8 {
+        (self.keys.saturating_mul(100) / self.expected_keys.max(1)).min(99) as u8
+    }
+
+    /// Loads the next bytes. Returns false after the last snapshot.
+    pub(super) fn load(&mut self, feeds: &mut [Feed], mut out: Replay<'_>) -> Result<bool, String> {
+        let Some(feed) = feeds.get_mut(self.feed) else { return Ok(false) };
+        let address = out.from.masters[self.feed].address.clone();
+        let failed = |why: String| format!("the snapshot of {address} cannot be used: {why}");
+        match feed.snapshot()? {
+            Some(bytes) if !self.is_at_end => self.reader.feed(&bytes),
+            Some(_) => {}
+            None if !self.is_at_end => return Err(failed("it is cut off".to_owned())),
+            None => {
+                (self.feed, self.reader, self.is_at_end) = (self.feed + 1, Reader::new(), false)
+            }
+        }
+        while !self.is_at_end {
+            match self.reader.next_event().map_err(|error| failed(error.to_string()))? {
+                Event::Entry(entry) => self.write(entry, &mut out)?,
+                Event::End => self.is_at_end = true,
+                Event::NeedMore => break,
+                Event::Aux { .. } | Event::Sizes { .. } | Event::Function(_) => {}
+            }
+        }
+        out.finish().map(|()| true)
+    }
+
+    fn write(&mut self, entry: Entry, out: &mut Replay<'_>) -> Result<(), String> {
+        let Entry { db, key, expire, mut value, .. } = entry;
+        self.keys += 1;
+        if !out.selects(db, &key) || !out.is_at_home(self.feed, &key) {
+            out.copy_later(db, &key);
+            return Ok(());
+        }
+        out.state.replayed += 1;
+        let write = |words: Command| Write { words, key_at: 1, kind: Kind::Add, deadline: None };
+        if let Value::String(text) = &mut value
+            && text.len() < out.to.room.batch_bytes()
+        {
+            out.state.note_copy(db, &key, expire.is_some(), false);
+            let mut words = vec![b"SET".to_vec(), key, std::mem::take(text)];
+            words.extend(expire.iter().flat_map(|at| ["PXAT".into(), at.0.to_string().into()]));
+            return out.load(db, write(words));
+        }
+        let Some(item) = Item::of_value(value, expire) else {
+            out.copy_later(db, &key);
+            return Ok(());
+        };
+        let mut bytes = 0;
+        for words in commands(&key, None, Some(&item), out.to.version) {
+            bytes += bytes_of_command(&words);
+            out.load(db, write(words))?;
+        }
+        // A full backlog may have dropped the key after a failure.
+        if !out.backlog.needs_scan {
+            out.state.note_copy(db, &key, expire.is_some(), out.from.room.is_large(bytes));
+        }
+        Ok(())
+    }
+}
