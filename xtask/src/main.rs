@@ -21,6 +21,7 @@ mod instructions;
 mod keep_together;
 mod load;
 mod mastership;
+mod migration;
 mod mistakes;
 mod moves;
 mod package;
@@ -72,6 +73,7 @@ enum Task {
     #[command(name = awake::TASK, hide = true)]
     KeepAwake,
     Load(load::Options),
+    Migration(migration::Options),
     Mistakes(mistakes::Options),
     /// Write the table of docs/monitoring.md
     Monitoring,
@@ -119,6 +121,7 @@ fn main() -> ExitCode {
         Task::Instructions(options) => instructions::run(root, options),
         Task::KeepAwake => awake::run(),
         Task::Load(options) => load::run(root, options),
+        Task::Migration(options) => migration::run(root, options),
         Task::Mistakes(options) => mistakes::run(root, options),
         Task::Monitoring => pages::monitoring::PAGE.write(root),
         Task::Moves(options) => moves::run(root, options),
@@ -179,6 +182,7 @@ mod tests {
             "keep-together",
             "instructions",
             "load",
+            "migration",
             "moves",
             "recovery",
             "regions",
