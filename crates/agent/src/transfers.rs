@@ -149,7 +149,7 @@ impl Owner {
                 let is_awaited = orders.archives.iter().any(|archive| archive.order.is_awaited);
                 (is_idle(&orders), is_awaited || !orders.jobs.is_empty())
             };
-            // Also before a start: a worker has a low priority, and its first report can take seconds on a busy host.
+            // Also before a start: a worker's first report can take seconds on a busy host.
             let is_starting = std::mem::take(&mut self.is_new) || !is_idle;
             self.report(&TransferReport { is_starting, ..TransferReport::default() }).await;
             let now = Instant::now();

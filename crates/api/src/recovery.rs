@@ -29,6 +29,8 @@ pub struct CutOffer {
     pub id: String,
     /// The number of each cut, and how many slots the shard had then. Oldest first.
     pub cuts: Vec<(u64, usize)>,
+    /// How many slots the shard had at its digests. Workers before 0.5.0 do not report it.
+    pub slots_at_digests: Option<usize>,
     /// The shard has waited for a cut for too long.
     pub is_overdue: bool,
     /// The digests are of a time before a scaling, and new ones are needed.

@@ -29,7 +29,6 @@ use crate::plan::plan;
 use crate::progress::Progress;
 use crate::rebuild::rebuild;
 use crate::store::Store;
-use crate::worker::stand_back;
 
 /// Does the job that the first line of `input` orders, and tells of it. `abandoned` is called when the input ends before.
 pub fn run_job(
@@ -37,10 +36,12 @@ pub fn run_job(
     mut output: impl Write,
     abandoned: impl FnOnce() + Send + 'static,
 ) -> io::Result<()> {
-    stand_back();
     let mut line = String::new();
     input.read_line(&mut line)?;
     let order: JobOrder = serde_json::from_str(&line)?;
+    if crate::priority::can_wait(&order.work) {
+        crate::priority::lower();
+    }
     thread::Builder::new().name("orphaned".to_owned()).spawn(move || {
         // Whatever else is said means nothing.
         let _ = io::copy(&mut input, &mut io::sink());

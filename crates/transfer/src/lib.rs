@@ -33,6 +33,7 @@ mod migrate;
 mod names;
 mod outlet;
 mod plan;
+mod priority;
 mod progress;
 mod rebuild;
 mod records;

@@ -132,7 +132,8 @@ fn worth(part: &Backup) -> u8 {
 
 fn put_together(parts: Parts<'_>, instance: &Instance) -> Option<Found> {
     let Parts { by_shard, places } = parts;
-    let first = *by_shard.values().next()?;
+    // The part of a shard without slots has no cut, and an earlier time.
+    let first = *by_shard.values().min_by_key(|part| part.cut.is_none())?;
     let worst = by_shard.values().min_by_key(|part| worth(part))?;
     let shards: Vec<ShardId> = by_shard.keys().copied().collect();
     // A shard that was added while the parts were written is not in the cut, and has no part.

@@ -7,6 +7,8 @@
 //!
 //! The choice is the oldest cut that all shards offer, with all slots. Offers only grow, so every leader chooses the same cut, and the
 //! state need not hold it.
+//!
+//! A shard without slots takes part in no cut. Its part holds no data, and ends at its digests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +24,8 @@ const RETRY_MS: u64 = 5_000;
 const ATTEMPTS_MAX: u32 = 16;
 /// How long an ordered backup keeps shards without slots from being removed, ms.
 const HOLD_MS: u64 = 300_000;
-/// The shorter hold while no cut is chosen, ms. Shards without slots take part in no further cut, so only their removal lets the backup end.
+/// The shorter hold while no cut is chosen, ms. A shard that lost its slots after its digests takes part in no further cut, so
+/// only its removal lets the backup end.
 const HOLD_WITHOUT_CUT_MS: u64 = 5_000;
 
 /// Adds to the order of a node where its part of an ordered backup ends.
@@ -31,15 +34,54 @@ pub fn with_cut(desired: &State, observed: &Observed, mut order: NodeOrder) -> N
         && let Some(backup) = &mut archive.backup
         && let Some(instance) = desired.instances.get(&archive.instance.name)
     {
-        backup.cut = choose(observed, instance, &backup.id);
+        let has_slots = desired.shards.get(&order.shard).is_some_and(|it| !it.slots.is_empty());
+        backup.cut = end_of_part(observed, instance, &backup.id, order.shard, has_slots);
     }
     order
+}
+
+fn end_of_part(
+    observed: &Observed,
+    instance: &Instance,
+    id: &str,
+    shard: ShardId,
+    has_slots: bool,
+) -> BackupCut {
+    let choice = choose(observed, instance, id);
+    let BackupCut::At(number) = choice else { return choice };
+    let own = || offers(observed, instance, id).filter(|(of, _)| *of == shard).map(|(_, it)| it);
+    let is_in_cut = own().any(|offer| offer.cuts.iter().any(|(cut, _)| *cut == number));
+    if is_in_cut || !shards_with(0, observed, instance, id).contains(&shard) {
+        choice
+    } else if parts(observed, instance, id).next().is_none() {
+        // A first part without a cut would make all other shards end at their digests.
+        BackupCut::Wanted
+    } else if has_slots {
+        // The offer may be outdated. The worker finds this cut or a later cut in the log.
+        choice
+    } else {
+        BackupCut::Without
+    }
+}
+
+/// The shards that had `count` slots at their digests, according to all hosts that make an offer.
+fn shards_with(
+    count: usize,
+    observed: &Observed,
+    instance: &Instance,
+    id: &str,
+) -> BTreeSet<ShardId> {
+    let mut agreed: BTreeMap<ShardId, bool> = BTreeMap::new();
+    for (shard, offer) in offers(observed, instance, id) {
+        *agreed.entry(shard).or_insert(true) &= offer.slots_at_digests == Some(count);
+    }
+    agreed.into_iter().filter_map(|(shard, is_agreed)| is_agreed.then_some(shard)).collect()
 }
 
 fn choose(observed: &Observed, instance: &Instance, id: &str) -> BackupCut {
     match parts(observed, instance, id).map(|part| part.cut).max() {
         Some(Some(number)) => return BackupCut::At(number),
-        // A worker of 0.2.0 has made its part, or the shards have waited too long.
+        // A worker of 0.2.0 has made its part, one shard had all slots, or the shards have waited too long.
         Some(None) => return BackupCut::Without,
         None if instance.shards.len() == 1 => return BackupCut::Without,
         None => {}
@@ -53,9 +95,15 @@ fn choose(observed: &Observed, instance: &Instance, id: &str) -> BackupCut {
         overdue.extend(offer.is_overdue.then_some(shard));
     }
     let all = instance.shards.len();
-    let common = cuts
-        .iter()
-        .find(|(_, shards)| shards.len() == all && shards.values().sum::<usize>() == Slot::COUNT);
+    let empty = shards_with(0, observed, instance, id);
+    // A shard with all slots draws no cuts, and needs none.
+    if empty.len() + 1 == all && !shards_with(Slot::COUNT, observed, instance, id).is_empty() {
+        return BackupCut::Without;
+    }
+    let common = cuts.iter().find(|(_, shards)| {
+        instance.shards.iter().all(|shard| shards.contains_key(shard) || empty.contains(shard))
+            && shards.values().sum::<usize>() == Slot::COUNT
+    });
     match common {
         Some((number, _)) => BackupCut::At(*number),
         // Parts of different moments are better than no backup.
@@ -127,6 +175,8 @@ mod tests {
 
     use super::*;
 
+    const HALF: usize = Slot::COUNT / 2;
+
     fn offer(cuts: &[(u64, usize)], is_overdue: bool) -> Value {
         json!({"cut_offer": {"id": "b", "cuts": cuts, "is_overdue": is_overdue}})
     }
@@ -138,14 +188,56 @@ mod tests {
         }]})
     }
 
-    #[test]
-    fn all_parts_end_at_the_oldest_cut_that_has_all_slots() {
-        const HALF: usize = Slot::COUNT / 2;
+    /// An instance with one shard for each report.
+    fn reported(reports: &[Value]) -> (Observed, Instance) {
+        let shards: Vec<ShardId> = (0..).map(ShardId).take(reports.len()).collect();
         let instance = json!({
             "name": "shop", "edition": "cluster", "endpoint": "host:1", "params": {},
-            "shards": ["shard-0", "shard-1"], "deleting": false,
+            "shards": shards, "deleting": false,
         });
-        let instance: Instance = serde_json::from_value(instance).expect("an instance");
+        let mut observed = Observed::new(Tick(0));
+        for (shard, mut archive) in (0..).zip(reports.iter().cloned()) {
+            archive["shard"] = json!(ShardId(shard));
+            archive["node"] = json!("node-1");
+            archive["timeline"] = json!("shard-0");
+            archive["store"] = json!("");
+            let report = serde_json::from_value(json!({"archives": [archive]}));
+            observed.backups.hear(&shard.to_string(), report.expect("a report"), Tick(0));
+        }
+        (observed, serde_json::from_value(instance).expect("an instance"))
+    }
+
+    #[test]
+    fn a_shard_without_slots_delays_no_backup() {
+        use BackupCut::{At, Wanted, Without};
+        let had = |slots: usize, cuts: &[(u64, usize)]| {
+            let mut report = offer(cuts, false);
+            report["cut_offer"]["slots_at_digests"] = json!(slots);
+            report
+        };
+        let half = || had(HALF, &[(17, HALF)]);
+        // The reports, whether the last shard has slots now, and the ends of the last two shards.
+        for (reports, has_slots, expect) in [
+            ([half(), half(), had(0, &[])], false, [At(17), Wanted]),
+            ([part(Some(17)), half(), had(0, &[])], false, [At(17), Without]),
+            ([part(Some(17)), half(), part(None)], false, [At(17), At(17)]),
+            ([half(), half(), had(0, &[(18, 5)])], true, [At(17), Wanted]),
+            ([part(Some(17)), half(), had(0, &[])], true, [At(17), At(17)]),
+            ([part(Some(17)), half(), had(0, &[(17, 5)])], false, [At(17), At(17)]),
+            ([had(0, &[]), had(Slot::COUNT, &[]), had(0, &[])], false, [Without, Without]),
+            // A part that ends at these digests would have slots twice, or its worker is too old to say.
+            ([half(), half(), had(5, &[])], false, [Wanted, Wanted]),
+            ([half(), half(), offer(&[], false)], false, [Wanted, Wanted]),
+            ([had(0, &[]), had(HALF, &[]), had(0, &[])], false, [Wanted, Wanted]),
+        ] {
+            let (observed, instance) = reported(&reports);
+            let end = |shard, has_slots| end_of_part(&observed, &instance, "b", shard, has_slots);
+            assert_eq!([end(ShardId(1), true), end(ShardId(2), has_slots)], expect, "{reports:?}");
+        }
+    }
+
+    #[test]
+    fn all_parts_end_at_the_oldest_cut_that_has_all_slots() {
         let early = || offer(&[(17, HALF), (19, HALF), (20, HALF)], false);
         for (reports, expect) in [
             ([early(), json!({})], BackupCut::Wanted),
@@ -159,15 +251,7 @@ mod tests {
             ([offer(&[], true), offer(&[], false)], BackupCut::Wanted),
             ([offer(&[], true), offer(&[], true)], BackupCut::Without),
         ] {
-            let mut observed = Observed::new(Tick(0));
-            for (shard, mut archive) in (0..).zip(reports.clone()) {
-                archive["shard"] = json!(ShardId(shard));
-                archive["node"] = json!("node-1");
-                archive["timeline"] = json!("shard-0");
-                archive["store"] = json!("");
-                let report = serde_json::from_value(json!({"archives": [archive]}));
-                observed.backups.hear(&shard.to_string(), report.expect("a report"), Tick(0));
-            }
+            let (observed, instance) = reported(&reports);
             assert_eq!(choose(&observed, &instance, "b"), expect, "{reports:?}");
         }
     }

@@ -10,10 +10,11 @@ use std::task::Poll;
 use std::time::Instant;
 
 use api::{BackupCut, BackupOrder, CutOffer};
-use base::{Position, SlotSet, UnixMs};
+use base::{Position, Slot, SlotSet, UnixMs};
 use binlog::Survey;
 
 use super::digests::{Digests, Search};
+use super::merge::Occasion;
 use super::{Archiver, ms_since};
 use crate::catalog::{Leg, Route};
 use crate::error::TransferError;
@@ -50,6 +51,8 @@ pub(super) struct Pending {
 #[derive(Debug)]
 struct Ends {
     since: Instant,
+    /// How many slots the part has if it ends at its digests.
+    slots_at_digests: Option<usize>,
     /// The slots of the shard after the last record that was read.
     slots: SlotSet,
     cuts: Vec<ShardCut>,
@@ -120,6 +123,7 @@ impl Archiver {
         Some(CutOffer {
             id: id.clone(),
             cuts: ends.cuts.iter().map(|cut| (cut.number, cut.slots.len())).collect(),
+            slots_at_digests: ends.slots_at_digests,
             is_overdue: ms_since(ends.since) >= CUT_WAIT_MS,
             needs_digests: *needs_digests,
         })
@@ -141,7 +145,7 @@ impl Archiver {
             return Ok(());
         };
         let Poll::Ready(cut) = self.find_end(survey, &digests, place)? else { return Ok(()) };
-        self.merge(survey, true)?;
+        self.merge(survey, Occasion::Manifest)?;
         let last = cut.as_ref().map_or(digests.stand_at, |cut| cut.position.opid);
         let Some(route) = self.route_to(&digests, last) else {
             return Err(self.wait_for_next(&digests));
@@ -190,8 +194,11 @@ impl Archiver {
                 None => None,
             };
             let Some(slots) = slots else { return Err(self.wait_for_next(digests)) };
+            let slots_at_digests =
+                slots_at(&self.store, &self.listing, digests.of)?.map(|it| it.len());
             if let Some(pending) = &mut self.backup {
-                pending.ends = Some(Ends { since: Instant::now(), slots, cuts: Vec::new() });
+                pending.ends =
+                    Some(Ends { since: Instant::now(), slots_at_digests, slots, cuts: Vec::new() });
             }
         }
         let wanted = self.order.backup.as_ref().map_or(BackupCut::Without, |order| order.cut);
@@ -200,8 +207,7 @@ impl Archiver {
         };
         if wanted == BackupCut::Without {
             *needs_digests = self.order.instance.shards.len() == 1
-                && slots_at(&self.store, &self.listing, digests.of)?
-                    .is_some_and(|slots| slots != SlotSet::all());
+                && ends.slots_at_digests.is_some_and(|count| count != Slot::COUNT);
             return Ok(if *needs_digests { Poll::Pending } else { Poll::Ready(None) });
         }
         search.find_cuts(survey, place, (&mut ends.slots, &mut ends.cuts))?;

@@ -11,6 +11,7 @@ use base::{Epoch, OpId, Position, SlotSet};
 use binlog::{OpenError, Survey};
 
 use super::backup::Pending;
+use super::merge::Occasion;
 use super::{Archiver, merge};
 use crate::catalog::Line;
 use crate::error::TransferError;
@@ -205,13 +206,17 @@ impl Archiver {
         Ok(true)
     }
 
-    /// Puts small files into larger ones, as far as that is due; `all`: also those that may wait.
-    pub(super) fn merge(&mut self, survey: &Survey, all: bool) -> Result<(), TransferError> {
+    /// Puts small files into larger ones, as far as that is due.
+    pub(super) fn merge(
+        &mut self,
+        survey: &Survey,
+        occasion: Occasion,
+    ) -> Result<(), TransferError> {
         let Some(place) = self.place else { return Ok(()) };
         let line = self.listing.catalog.line();
         let mut runs = merge::runs(line.legs(), self.merged);
         for run in &mut runs {
-            if !run.is_full && !all {
+            if !run.is_due(occasion) {
                 break;
             }
             // Without the log they stay as they are.

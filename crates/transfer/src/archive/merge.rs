@@ -11,6 +11,19 @@ use crate::names::LogName;
 /// A file of this size, or with this much time in it, is large enough.
 const BYTES: u64 = 16 << 20;
 const TIME_MS: u64 = 3_600_000;
+/// A backup does not wait for a merge of files that have this size on average (bytes).
+const WORTH_NAMING_BYTES: u64 = 64 << 10;
+
+/// Which runs are merged now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Occasion {
+    /// All full runs.
+    Routine,
+    /// Only full runs of tiny files, because a merge compresses all records again.
+    BackupWaits,
+    /// All runs of tiny files, so that the manifest names few files.
+    Manifest,
+}
 
 /// Small files that follow one another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,6 +41,15 @@ pub(super) struct Run {
 impl Run {
     fn of(leg: &Leg) -> Run {
         Run { name: leg.file, bytes: leg.bytes, files: 1, is_full: false }
+    }
+
+    pub(super) fn is_due(&self, occasion: Occasion) -> bool {
+        let is_cheap = self.files == 1 || self.bytes / (self.files as u64) < WORTH_NAMING_BYTES;
+        match occasion {
+            Occasion::Routine => self.is_full,
+            Occasion::BackupWaits => self.is_full && is_cheap,
+            Occasion::Manifest => is_cheap,
+        }
     }
 
     fn is_large(&self) -> bool {
@@ -115,6 +137,24 @@ mod tests {
         assert_eq!(found(&minutes, 610), [(611, 700, false)]);
         let large: Vec<(u64, u64, u64)> = (0..5).map(|minute| (1, 6 << 20, minute)).collect();
         assert_eq!(found(&large, 0), [(1, 30, true), (31, 50, false)]);
+    }
+
+    #[test]
+    fn a_backup_waits_only_for_merges_of_tiny_files() {
+        use Occasion::{BackupWaits, Manifest, Routine};
+        for (bytes, minutes, expect) in [
+            (100, 1, [false, false, true]),
+            (100, 60, [true, true, true]),
+            (1 << 20, 1, [false, false, false]),
+            (1 << 20, 60, [true, false, false]),
+        ] {
+            let run = runs(&legs(&[(1, bytes, 0), (1, bytes, minutes)]), 0)[0];
+            assert_eq!(
+                [Routine, BackupWaits, Manifest].map(|it| run.is_due(it)),
+                expect,
+                "{run:?}"
+            );
+        }
     }
 
     #[test]

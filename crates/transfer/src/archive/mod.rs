@@ -35,6 +35,7 @@ use backup::Pending;
 use base::{ClusterId, NodeId, Position, ShardId, UnixMs};
 use binlog::{Checkpoint, History, Survey};
 use follow::Behind;
+use merge::Occasion;
 
 use crate::LOG_DIRECTORY;
 use crate::catalog::{Image, Line, Span};
@@ -247,11 +248,14 @@ impl Archiver {
             self.whole_at = Some((now, begun));
         }
         let is_image_under_way = self.is_image_under_way(&survey)?;
+        // A backup is reported only after the look that has written its manifest.
+        let occasion =
+            if self.backup.is_some() { Occasion::BackupWaits } else { Occasion::Routine };
         if !is_image_under_way {
             self.back_up(&survey)?;
         }
-        self.merge(&survey, false)?;
-        self.is_at_rest = is_whole && !is_image_under_way;
+        self.merge(&survey, occasion)?;
+        self.is_at_rest = is_whole && !is_image_under_way && occasion == Occasion::Routine;
         Ok(())
     }
 
@@ -347,6 +351,7 @@ impl Archiver {
             let directory = survey.path.clone();
             let work = move || {
                 let _uploading = uploading;
+                crate::priority::lower();
                 upload::image(&store, folder, &directory, &checkpoint)
             };
             let thread = std::thread::Builder::new().name("archive-image".to_owned());

@@ -42,8 +42,6 @@ const REPORT_EVERY: Duration = Duration::from_secs(5);
 const REPORT_EVERY_AWAITED: Duration = Duration::from_millis(200);
 /// A result waits no longer than this for the posts: one may be in the middle of a backup.
 const LISTING_MAX: Duration = Duration::from_secs(5);
-/// How much the nodes of this host go before.
-const NICENESS: i32 = 10;
 
 /// Where a worker works.
 #[derive(Clone, Debug)]
@@ -65,20 +63,12 @@ enum Event {
     End,
 }
 
-/// Lets the nodes of this host go first. For the first thread, which the others take after.
-pub(crate) fn stand_back() {
-    if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
-        tracing::debug!(%error, "the priority stays as it is");
-    }
-}
-
 /// Does what `input` orders, and tells of it, until the input ends.
 pub fn run(
     options: Options,
     input: impl BufRead + Send + 'static,
     mut output: impl Write,
 ) -> io::Result<()> {
-    stand_back();
     let (to_desk, events) = mpsc::channel();
     let mut desk = Desk::new(options, to_desk.clone());
     thread::Builder::new().name("orders".to_owned()).spawn(move || {

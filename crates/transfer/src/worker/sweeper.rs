@@ -43,6 +43,7 @@ impl Sweeper {
         names.insert(String::new());
         let (old, own_store) = (Arc::clone(&self.old), own_store.to_owned());
         let work = move || {
+            crate::priority::lower();
             let mut old = old.lock().unwrap_or_else(PoisonError::into_inner);
             for name in names {
                 let known = old.entry(name.clone()).or_default();

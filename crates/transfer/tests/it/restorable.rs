@@ -132,6 +132,35 @@ fn a_backup_of_several_shards_holds_its_cut_and_needs_no_other_file() {
 }
 
 #[test]
+fn a_restore_leaves_out_the_part_of_a_shard_without_slots() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, mut nodes) = (dir.path().join("backups"), two_shards(dir.path()));
+    let mut empty = Node::begin(dir.path(), 2, 22);
+    empty.say(&Effect::Owns { version: 1, slots: b"" });
+    for node in nodes.iter_mut().chain([&mut empty]) {
+        node.instance.edition = Edition::Cluster;
+        node.instance.shards = [0, 1, 2].map(ShardId).into();
+        node.digest();
+    }
+    let (number, moments) = cut(&mut nodes);
+    for node in &nodes {
+        back_up(node, &mut node.archiver(&store), BackupCut::At(number));
+    }
+    let mut archiver = empty.archiver(&store);
+    order(&empty, &mut archiver, BackupCut::Wanted);
+    until("the offer says that the shard has no slots", || {
+        archiver.look(UnixMs(empty.clock));
+        archiver.state().cut_offer.is_some_and(|offer| offer.slots_at_digests == Some(0))
+    });
+    back_up(&empty, &mut archiver, BackupCut::Without);
+
+    assert_eq!(verify(&store).outcome, CheckOutcome::Verified);
+    let found = plan(&store, shop(), Target::Backup(ID.to_owned())).unwrap();
+    assert_eq!(ends(&found), moments.map(|moment| moment.position));
+    assert_eq!(found.notes.cuts, [Some(number)].into());
+}
+
+#[test]
 fn a_backup_without_a_cut_has_the_data_that_was_verified() {
     let dir = tempfile::tempdir().unwrap();
     let (store, mut nodes) = (dir.path().join("backups"), two_shards(dir.path()));

@@ -3,11 +3,35 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::thread;
 
-use api::{JobResult, NodeAccess, TransferJob, TransferReport, TransferTask, WorkerOrders};
+use api::{
+    JobResult, JobWork, NodeAccess, Origin, Target, TransferJob, TransferReport, TransferTask,
+    WorkerOrders,
+};
 use testkit::wait::until;
 use transfer::Options;
 
-use crate::node::{CLUSTER, Node};
+use crate::node::{CLUSTER, Node, job};
+
+#[test]
+fn a_restore_keeps_its_priority_and_a_test_of_a_backup_yields() {
+    let dir = tempfile::tempdir().unwrap();
+    let niceness = || rustix::process::getpriority_process(None).unwrap();
+    let (store, before) = (String::new, niceness());
+    for (task, expect) in [
+        (
+            TransferTask::Plan {
+                store: store(),
+                source: Origin::default(),
+                target: Target::Newest,
+            },
+            before,
+        ),
+        (TransferTask::Verify { store: store(), id: "b".to_owned() }, before.max(10)),
+    ] {
+        job(dir.path(), JobWork::Task(task)).expect_err("the store is empty");
+        assert_eq!(niceness(), expect);
+    }
+}
 
 #[test]
 fn a_worker_does_what_its_agent_says_until_that_is_silent() {

@@ -1,6 +1,6 @@
 //! The worker, which makes the backups, is killed in the middle of one.
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, getpriority_process};
 use serde_json::Value;
 use testkit::cluster::list;
 use testkit::dataset::Dataset;
@@ -35,13 +35,15 @@ pub(super) fn a_backup_is_made_although_the_worker_dies(site: &Site) {
 
     let made: Value = serde_json::from_slice(&made.stdout).unwrap();
     // The last kill may have come after the backup. Without a worker no backup is listed or verified.
-    wait("the next worker", || site.pid_of("transfer").filter(|pid| *pid != worker));
+    let next = wait("the next worker", || site.pid_of("transfer").filter(|pid| *pid != worker));
     let all = wait("the backup in the list", || {
         let all = told(site, &["backup", "list", "vault"]);
         let is_listed = list(&all).iter().any(|backup| backup["id"] == made["id"]);
         is_listed.then_some(all)
     });
     all_are_whole(&all);
+    // The threads that archive logs inherit this priority. With a lower priority they starve on a busy host.
+    assert_eq!(getpriority_process(Pid::from_raw(next.cast_signed())), getpriority_process(None));
     for backup in list(&all) {
         let sound = site.run(&["backup", "verify", backup["id"].as_str().unwrap()]);
         assert!(sound.contains("has the data of its moment"), "{sound}");
