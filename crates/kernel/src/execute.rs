@@ -217,7 +217,7 @@ impl ExecutionContext<'_> {
             return self.serve_transaction(token, request);
         }
         if is_order(b"GLOBAL")
-            && let Some(after) = self.await_locks_for_region(token, args)
+            && let Some(after) = self.hold_region_call(token, args)
         {
             return after;
         }

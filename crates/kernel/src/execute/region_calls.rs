@@ -1,4 +1,4 @@
-//! Calls for other regions wait for the locks of transactions, as the commands of clients do.
+//! Calls for other regions wait for cuts and for the locks of transactions, as the commands of clients do.
 //!
 //! A locked key may hold tentative data. No merge may build on that data, and no copy or digest may show that data.
 
@@ -22,12 +22,12 @@ const LOCKED: ErrorReply =
     ErrorReply::new("TRYAGAIN a long transaction over shards has locked keys of this call");
 
 impl ExecutionContext<'_> {
-    /// Makes `POLLUX GLOBAL call [bytes]` wait for locks. `None`: the call runs now.
-    pub(super) fn await_locks_for_region(
-        &mut self,
-        token: Token,
-        args: &Args<'_>,
-    ) -> Option<After> {
+    /// Makes `POLLUX GLOBAL call [bytes]` wait for a cut or for locks. `None`: the call runs now.
+    pub(super) fn hold_region_call(&mut self, token: Token, args: &Args<'_>) -> Option<After> {
+        // A cut holds writes for some milliseconds. A refusal would stop the channel for seconds.
+        if self.node.env.holds.cut_until.is_some() && is_merge(args) {
+            return Some(After::Held);
+        }
         let (table, now) = (&mut self.keys.transactions.table, monotonic_clock());
         let has_paused = &mut self.node.participant.is_paused_for_region;
         let Some(holder) = holder(table, args) else {
@@ -46,6 +46,10 @@ impl ExecutionContext<'_> {
         *has_paused = true;
         Some(After::HeldForKey)
     }
+}
+
+fn is_merge(args: &Args<'_>) -> bool {
+    matches!(args.get(2).map(serde_json::from_slice), Some(Ok(Call::Merge { .. })))
 }
 
 /// A part that has locked a key of the call. A malformed call meets no lock, and fails when it runs.

@@ -200,6 +200,11 @@ impl Node {
         self.introduce(&Name::config(CLUSTER, 1), Peer::Config(1))
     }
 
+    /// A link of another node.
+    pub(crate) fn other_node(&self, id: NodeId) -> Client {
+        self.introduce(&Name::node(CLUSTER, id), Peer::Node(id))
+    }
+
     /// A link of a proxy; it serves nobody yet.
     pub(crate) fn proxy(&self) -> Client {
         self.introduce(&Name::proxy(CLUSTER, ProxyId(1)), Peer::Proxy(ProxyId(1)))

@@ -1,5 +1,6 @@
 //! Transactions over shards in one of two regions. The test is the coordinator.
 
+use base::NodeId;
 use protocol::global::{Call, Digests, Merged, SlotRange, WriteMode};
 use testkit::client::Client;
 use transactions::message::{Failure, Request, Response, Then};
@@ -75,6 +76,21 @@ fn other_regions_get_only_committed_writes_and_lose_none_of_their_own() {
         assert_equal(&mut a, &mut b);
         assert_eq!(b.say(READS), expect);
     }
+}
+
+#[test]
+fn a_merge_waits_for_the_end_of_a_cut() {
+    let (mut a, mut b) = pair();
+    coordinator(&mut a);
+    b.say("SET k theirs");
+    let (batches, mut first) = (b.batches(A), a.node.other_node(NodeId(9)));
+    // This write waits until the log has the slots of the shard.
+    a.say("DEL none");
+    for request in ["POLLUX LISTENS 0", "POLLUX HOLD 1 0-16383"] {
+        assert_eq!(text(&first.say(request)), "OK", "{request}");
+    }
+    a.call(&Call::Merge { is_relayed: false }, &batches).unwrap();
+    assert_eq!(a.say("GET k"), "theirs");
 }
 
 #[test]
