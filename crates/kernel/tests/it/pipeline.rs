@@ -153,6 +153,25 @@ fn a_client_that_sends_no_more_gets_all_replies() {
 }
 
 #[test]
+fn a_woken_client_pops_nothing_while_writes_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    with_node(dir.path(), |address, _| {
+        let mut waiter = TcpStream::connect(address).unwrap();
+        waiter.write_all(b"BLPOP jobs 0\r\nQUIT\r\n").unwrap();
+        let mut client = Client::connect(address).unwrap();
+        until("the wait", || client.info_field::<u32>("clients", "blocked_clients").unwrap() == 1);
+        // The waiter wakes after EXEC, when the node lacks a replica.
+        for line in ["MULTI", "RPUSH jobs one", "CONFIG SET min-replicas-to-write 1", "EXEC"] {
+            client.say(line);
+        }
+        assert_eq!(client.say("LLEN jobs"), Response::Integer(1));
+        let mut replies = String::new();
+        waiter.read_to_string(&mut replies).unwrap();
+        assert!(replies.starts_with("-NOREPLICAS"), "{replies}");
+    });
+}
+
+#[test]
 fn io_threads_serve_a_crowd_until_they_are_switched_off() {
     let server = Server::start_with(&[("io-threads", "3"), ("enable-debug-command", "yes")]);
     let mut admin = server.connect();
