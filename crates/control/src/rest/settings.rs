@@ -6,14 +6,14 @@ use std::time::Duration;
 use api::{ApiError, Capability, ChangeInstance, ErrorCode, InstanceSettings, ParameterInfo};
 use axum::Json;
 use axum::extract::{Path, State};
-use base::RedisVersion;
+use base::{RedisVersion, patterns};
 use browser::{InstanceClient, RequestKind};
 use cluster::capabilities::first_lacking;
 use cluster::instances::settings::{self, Wanted};
 use cluster::mastership::vip;
 use cluster::observed::Observed;
 use cluster::state::{Command, Rejected, State as Desired};
-use protocol::parameters::{REDIS_VERSION, capability_of, known_name};
+use protocol::parameters::{KEEP_TOGETHER, REDIS_VERSION, capability_of, known_name};
 
 use super::app::App;
 use super::conversion;
@@ -28,7 +28,7 @@ use crate::consensus::ProposeError;
 const ATTEMPTS_MAX: usize = 20;
 /// How long a change waits for nodes that have not applied it yet. Clients, and a CONFIG SET at a node, give up after 10 s.
 pub(super) const FOLLOW_TIMEOUT: Duration = Duration::from_secs(7);
-/// How long the nodes may take to report the commands of their clients.
+/// How long the nodes may take to report the commands of their clients, or to search their keys.
 const USAGE_TIMEOUT: Duration = Duration::from_millis(2500);
 /// Like `FOLLOW_TIMEOUT`, for a request that changes nothing. Its client may have waited for a first attempt.
 const REPEAT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -128,6 +128,7 @@ pub(super) async fn check(
     let planned = plan(app, name, request)?;
     let differences = check_version(app, name, planned.as_ref()).await?;
     let disabled = check_exclusions(app, name, planned.as_ref())?;
+    let unmatched = Vec::from_iter(check_key_groups(app, name, planned.as_ref()).await);
     let mut commands = Vec::from_iter(planned.filter(is_about_memory));
     commands.extend(specs::commands(app, name, request)?);
     // Another endpoint may be what allows the edition: then the edition is checked after the endpoint has changed.
@@ -137,8 +138,19 @@ pub(super) async fn check(
         commands.extend(conversion::plan(app, name, request).await?);
     }
     let findings = fit::check(&app.controller, name, &commands, Some(&app.browser)).await?;
-    Ok([fit::judge(findings, request.force || request.spec.is_none())?, differences, disabled]
-        .concat())
+    let on_data = fit::judge(findings, request.force || request.spec.is_none())?;
+    Ok([on_data, differences, disabled, unmatched].concat())
+}
+
+/// The warning for patterns of `keep-together` that match no key. There is no warning if the keys cannot be read in time.
+async fn check_key_groups(app: &App, name: &str, planned: Option<&Command>) -> Option<String> {
+    let Command::ChangeSettings { params, .. } = planned? else { return None };
+    let groups = params.get(KEEP_TOGETHER)?.clone().filter(|it| !it.is_empty())?;
+    let search = async {
+        let client = InstanceClient::begin(&app.browser, name, RequestKind::Read).await?;
+        browser::unmatched_patterns(&client, &patterns::split_all(&[groups])).await
+    };
+    patterns::warning(&tokio::time::timeout(USAGE_TIMEOUT, search).await.ok()?.ok()?)
 }
 
 /// Refuses settings that another feature excludes. Returns a warning for each feature that the settings disable.

@@ -114,6 +114,8 @@ fn a_queue_moves_into_one_shard_and_back_while_clients_use_it() {
         count_in_order(instance.client_at(pid), instance.keys(&format!("email:counter{pid}")))
     }));
 
+    let tried = site.run_line("instance set default keep-together=email:*,typo:* --dry-run");
+    assert!(tried.contains("warning: no key matches the pattern 'typo:*'"), "{tried}");
     site.run_line("instance set default keep-together=email:*");
     assert_eq!(shards_with_queue(&instance), 1);
     assert!(contents(&instance) == before);
