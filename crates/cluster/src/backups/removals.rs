@@ -16,7 +16,7 @@ use crate::state::{Command, Instance, State};
 const TOGETHER_MS: u64 = 2_000;
 
 /// The oldest removal that has no event, as alternative commands, the newest form first.
-/// A command is refused while a config server cannot read it, and after an earlier alternative was applied.
+/// Only the first form that all config servers can read takes effect. The state refuses the later forms as duplicates.
 pub(super) fn note(
     desired: &State,
     observed: &Observed,

@@ -21,7 +21,7 @@ impl State {
     ) -> Result<Vec<String>, Rejected> {
         let instance = self.living(name)?;
         if let Some(value) = params.get(protocol::parameters::KEEP_TOGETHER) {
-            // A global instance has no groups, so an empty value moves no key there.
+            // Clearing the parameter is allowed in a global instance: it has no key groups, so no key moves.
             if value.as_ref().is_some_and(|it| !it.is_empty())
                 || !self.uses(instance, Feature::Regions)
             {
