@@ -33,6 +33,8 @@ class Kubelet:
         self.etc = plane.scratch / "etc"
         self.etc.mkdir()
         (self.etc / "nsswitch.conf").write_text("hosts: files\n")
+        # As in DNS, a name has the addresses of all slices.
+        (self.etc / "host.conf").write_text("multi on\n")
         run(f"install -D -m 644 /etc/ssl/certs/ca-certificates.crt {self.etc}/ssl/certs/ca-certificates.crt")
         background(self.start_pods)
         background(self.publish_names)

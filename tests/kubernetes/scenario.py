@@ -289,6 +289,19 @@ def all_killed():
 
 
 @step
+def stale_names():
+    """Without a selector the slices of the hosts keep their old addresses, as when their controller has stalled."""
+    selector = json.loads(kubectl("get service pollux-hosts -o jsonpath={.spec.selector}"))
+    kubectl("patch service pollux-hosts -p", json.dumps({"spec": {"selector": None}}))
+    all_deleted()
+    wait_hosts()
+    settle()
+    assert "pollux-hosts.missing" in kubelet.slices.objects
+    kubectl("patch service pollux-hosts -p", json.dumps({"spec": {"selector": selector}}))
+    wait("endpointslice/pollux-hosts.missing", "delete")
+
+
+@step
 def majority_lost():
     last, *others = hosts()
     kubelet.held.update(pod.name for pod in others)

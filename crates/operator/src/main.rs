@@ -4,6 +4,7 @@
 //!   PolluxInstance --instance--.                        .--services--> EndpointSlices
 //!   PolluxRestore ---restore---+--> config servers --status
 //!   StatefulSet -----hosts-----'
+//!   Pods ------------names-----> an EndpointSlice, while Kubernetes lacks addresses of hosts
 //! ```
 //!
 //! The operator names no master, and stores nothing outside of the status of its resources.
@@ -12,6 +13,7 @@ mod context;
 mod hosts;
 mod instance;
 mod lease;
+mod names;
 mod resources;
 mod restore;
 mod services;
@@ -68,6 +70,7 @@ async fn main() -> Result<()> {
         () = feed.run(&context) => {}
         () = services::follow(&context, &feed, store) => {}
         () = hosts::follow(&context, &feed) => {}
+        () = names::follow(&context) => {}
         () = lease::lead(&context, identity, async || change_instances(&context).await) => {}
         _ = terminate.recv() => {}
     }

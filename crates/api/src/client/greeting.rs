@@ -81,6 +81,8 @@ impl JoinSecret {
         let http = reqwest::Client::builder()
             .no_proxy()
             .timeout(TIMEOUT)
+            // The addresses of a name share this time, so an outdated address does not hide the others.
+            .connect_timeout(TIMEOUT)
             .redirect(reqwest::redirect::Policy::none())
             // The name may have another address at the next greeting.
             .pool_max_idle_per_host(0)

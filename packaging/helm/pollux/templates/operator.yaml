@@ -52,8 +52,9 @@ rules:
   - { apiGroups: [pollux.dev], resources: [polluxinstances, polluxrestores], verbs: [get, list, watch] }
   - { apiGroups: [pollux.dev], resources: [polluxinstances, polluxinstances/status, polluxrestores/status], verbs: [patch] }
   - { apiGroups: [""], resources: [secrets], verbs: [get] }
+  - { apiGroups: [""], resources: [pods], verbs: [list] }
   - { apiGroups: [""], resources: [services], verbs: [get, create, patch] }
-  - { apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [create, patch, delete] }
+  - { apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, create, patch, delete] }
   - { apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [{{ $name }}], verbs: [get, update] }
   - { apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ .Release.Name }}], verbs: [get] }
 ---

@@ -1,0 +1,90 @@
+//! Publishes the addresses of hosts that Kubernetes fails to publish.
+//!
+//! DNS takes the names of the hosts from the EndpointSlices of their headless Service. The controller that writes these slices
+//! can stall after an outage of the API server. Pods that all restart then would never find each other, so the operator adds
+//! a slice with the missing addresses. It removes that slice when the controller has caught up.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::api::ListParams;
+use kube::{Resource as _, ResourceExt as _};
+use serde_json::json;
+
+use crate::context::{self, Context, Error, LATER, Object, in_time};
+
+const SERVICE_LABEL: &str = "kubernetes.io/service-name";
+
+/// Names of pods, each with an address.
+type Records = BTreeSet<(String, IpAddr)>;
+
+pub(crate) async fn follow(context: &Context) {
+    let mut missing = Records::new();
+    loop {
+        match update(context, &missing).await {
+            Ok(found) => missing = found,
+            Err(error) => tracing::warn!(%error, "the names of the hosts are not checked"),
+        }
+        tokio::time::sleep(LATER).await;
+    }
+}
+
+/// Returns the records that Kubernetes lacks. Publishes a record only if the previous call missed it, too.
+async fn update(context: &Context, missed_before: &Records) -> Result<Records, Error> {
+    let Some(set) = context.get::<StatefulSet>(&context.stateful_set).await? else {
+        return Ok(Records::new());
+    };
+    let spec = set.spec.clone().unwrap_or_default();
+    let service = spec.service_name.unwrap_or_default();
+    let labels = spec.selector.match_labels.into_iter().flatten();
+    let labels = Vec::from_iter(labels.map(|(key, value)| format!("{key}={value}")));
+    let pods = list::<Pod>(context, &labels.join(",")).await?;
+    let slices = list::<EndpointSlice>(context, &format!("{SERVICE_LABEL}={service}")).await?;
+    // The dot keeps this name apart from the slices of instances, which are named as their Services.
+    let name = format!("{service}.missing");
+    let (own, others): (Vec<_>, Vec<_>) = slices.into_iter().partition(|it| it.name_any() == name);
+    let own = records(own);
+    let missing = &Records::from_iter(pods.into_iter().filter_map(record)) - &records(others);
+    let wanted = &missing & &(missed_before | &own);
+    match wanted.first() {
+        _ if wanted == own => {}
+        None => context.delete::<EndpointSlice>(&name).await?,
+        Some((_, first)) => {
+            tracing::warn!(
+                ?wanted,
+                "Kubernetes has not published these hosts, so the operator does"
+            );
+            let endpoints = wanted.iter().map(|(host, ip)| {
+                json!({"hostname": host, "addresses": [ip], "conditions": {"ready": true}})
+            });
+            let slice = json!({
+                "metadata": {
+                    "ownerReferences": [set.owner_ref(&())],
+                    "labels": {SERVICE_LABEL: service, "endpointslice.kubernetes.io/managed-by": context::NAME},
+                },
+                "addressType": if first.is_ipv6() { "IPv6" } else { "IPv4" },
+                "ports": [{"name": "console", "port": api::client::greeting::CONFIG_PORT}],
+                "endpoints": Vec::from_iter(endpoints),
+            });
+            context.apply::<EndpointSlice>(&name, slice).await?;
+        }
+    }
+    Ok(missing)
+}
+
+async fn list<K: Object>(context: &Context, labels: &str) -> Result<Vec<K>, Error> {
+    Ok(in_time(context.api::<K>().list(&ListParams::default().labels(labels))).await?.items)
+}
+
+fn record(pod: Pod) -> Option<(String, IpAddr)> {
+    let status = pod.status.filter(|it| it.phase.as_deref() == Some("Running"))?;
+    Some((pod.metadata.name?, status.pod_ip?.parse().ok()?))
+}
+
+fn records(slices: Vec<EndpointSlice>) -> Records {
+    let endpoints = slices.into_iter().flat_map(|slice| slice.endpoints);
+    endpoints.filter_map(|it| Some((it.hostname?, it.addresses.first()?.parse().ok()?))).collect()
+}
