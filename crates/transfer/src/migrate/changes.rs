@@ -54,6 +54,8 @@ pub(super) enum Kind {
     Add,
     /// As `Add`, and depends on the former value of a field.
     CountField,
+    /// Gives a pending entry of a stream to a consumer, and replies its ID.
+    Claim,
     /// Changes the value, and may remove the key.
     Update,
     RemoveFields,
@@ -93,7 +95,8 @@ fn kind_of(name: &str) -> Option<(Kind, Option<Deadline>)> {
         "incr" | "incrby" | "decr" | "decrby" => Kind::Add,
         "lpush" | "rpush" | "lpushx" | "rpushx" | "linsert" | "lset" => Kind::Add,
         "hset" | "hmset" | "hsetnx" | "sadd" | "zadd" | "zincrby" | "geoadd" => Kind::Add,
-        "xadd" | "xdel" | "xtrim" | "xsetid" | "xack" | "xclaim" => Kind::Add,
+        "xadd" | "xdel" | "xtrim" | "xsetid" | "xack" => Kind::Add,
+        "xclaim" => Kind::Claim,
         "xackdel" | "xdelex" | "xgroup|create" | "xgroup|destroy" | "xgroup|setid" => Kind::Add,
         "xgroup|createconsumer" | "xgroup|delconsumer" => Kind::Add,
         "hincrby" => Kind::CountField,

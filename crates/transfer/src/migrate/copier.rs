@@ -215,8 +215,14 @@ impl Copier {
                 }
             }
         }
-        for SizedKey { key, .. } in singles {
-            each(by_name[key], read::in_parts(&mut self.to, key)?);
+        for SizedKey { key, bytes } in singles {
+            // The replay waits meanwhile, and a DUMP is much faster than parts.
+            let fits = bytes <= read::COMPARED_WHOLE_BYTES_MAX && room.holds(bytes);
+            let copy = match fits.then(|| read::whole(&mut self.to, key)).transpose()?.flatten() {
+                Some((copy, _)) => copy,
+                None => read::in_parts(&mut self.to, key)?,
+            };
+            each(by_name[key], copy);
         }
         Ok(())
     }

@@ -8,6 +8,9 @@ use super::side::{Command, Side, Window, command, first_error, position_in};
 use super::value::Item;
 use crate::keys::parts::Fetched;
 
+/// A DUMP stalls a server for some milliseconds per MiB. These are the largest values that are read so, by their memory.
+pub(super) const COMPARED_WHOLE_BYTES_MAX: usize = 64 << 20;
+pub(super) const COPIED_WHOLE_BYTES_MAX: usize = 256 << 20;
 /// The size that is assumed for each key of a server without MEMORY USAGE.
 const UNKNOWN_BYTES: usize = 32 << 10;
 

@@ -24,16 +24,11 @@ use super::changes::{Change, Deadline, Kind, Write};
 use super::side::{SCRIPT_WORDS_MAX, Side, bytes_of_command};
 
 const BATCH_COMMANDS: usize = 1024;
+/// One op of the log for many keys costs masters, replicas and archives much less than an op for each key.
+const MSET_BYTES: usize = 32 << 10;
+const WITNESSES_COUNT_MAX: usize = 256;
 /// An older command with a relative deadline would give the copy a date that the verifier reports.
 const FRESH: Duration = Duration::from_millis(200);
-
-/// A key that shows which database a stream has selected, if the stream was joined between two SELECTs.
-#[derive(Clone, Debug)]
-pub(super) struct Witness {
-    pub(super) key: Vec<u8>,
-    /// The key has existed in that database since this offset.
-    pub(super) since: Option<u64>,
-}
 
 /// The state of one feed.
 #[derive(Debug, Default)]
@@ -42,7 +37,8 @@ pub(super) struct Origin {
     pub(super) slots: SlotSet,
     /// A former session may have replayed the commands up to this offset.
     pub(super) replays_after: u64,
-    pub(super) witness: Option<Witness>,
+    /// While the selected database is unknown: keys of that database, each with an offset since which the key exists.
+    pub(super) witnesses: HashMap<Vec<u8>, u64>,
 }
 
 #[derive(Debug)]
@@ -52,11 +48,16 @@ enum Queued {
     Write(Write),
     /// Moves data from the first argument to the key.
     Transfer(Write),
+    /// An MSET of keys from a snapshot.
+    Strings(Write),
 }
 
 impl Queued {
     fn write(&self) -> &Write {
-        let (Queued::Probe(write) | Queued::Write(write) | Queued::Transfer(write)) = self;
+        let (Queued::Probe(write)
+        | Queued::Write(write)
+        | Queued::Transfer(write)
+        | Queued::Strings(write)) = self;
         write
     }
 }
@@ -147,7 +148,7 @@ impl Replay<'_> {
             (Change::All, _) => {
                 self.flush()?;
                 self.backlog.needs_scan = true;
-                (self.state.notes, self.state.origins[feed].witness) = Default::default();
+                (self.state.notes, self.state.origins[feed].witnesses) = Default::default();
                 self.state.watched.values_mut().for_each(|is_named| *is_named = true);
             }
             (Change::Value { db: Some(db), key }, _)
@@ -204,6 +205,29 @@ impl Replay<'_> {
         self.queue(db, Queued::Write(write))
     }
 
+    /// Sends a string of a snapshot that has no deadline.
+    pub(super) fn load_string(
+        &mut self,
+        db: u16,
+        key: Vec<u8>,
+        text: Vec<u8>,
+    ) -> Result<(), String> {
+        let (pair, state) = ([key, text], &mut *self.state);
+        let bytes = state.queued_bytes + bytes_of_command(&pair);
+        if let Some(Queued::Strings(mset)) = state.queue.last_mut()
+            && state.queued_db == db
+            && bytes / MSET_BYTES == state.queued_bytes / MSET_BYTES
+            && !self.to.is_cluster
+        {
+            mset.words.extend(pair);
+            state.queued_bytes = bytes;
+            return Ok(());
+        }
+        let mut mset = Write::new(Kind::Overwrite, &[b"MSET"]);
+        mset.words.extend(pair);
+        self.queue(db, Queued::Strings(mset))
+    }
+
     fn touch(&mut self, db: u16, key: &[u8]) -> &mut notes::Note {
         self.state.dbs.insert(db);
         if let Some(is_named) = self.state.watched.get_mut(key) {
@@ -220,10 +244,11 @@ impl Replay<'_> {
             self.copy_later(db, key);
         }
         self.state.unplaced.push(key.to_vec());
-        match &mut self.state.origins[feed].witness {
-            Some(it) if it.key == key => it.since = exists_at.and(it.since.or(exists_at)),
-            Some(_) => {}
-            none => *none = exists_at.map(|_| Witness { key: key.to_vec(), since: exists_at }),
+        let witnesses = &mut self.state.origins[feed].witnesses;
+        match exists_at {
+            None => _ = witnesses.remove(key),
+            Some(_) if witnesses.len() >= WITNESSES_COUNT_MAX => {}
+            Some(offset) => _ = witnesses.entry(key.to_vec()).or_insert(offset),
         }
     }
 
@@ -401,9 +426,17 @@ impl Replay<'_> {
                 false
             }
             (Queued::Transfer(_), _) => self.is_in_step(db, &write.words[1]),
+            (Queued::Strings(_), Response::Error(_) | Response::Null) => {
+                write.words[1..].iter().step_by(2).for_each(|key| self.copy_later(db, key));
+                false
+            }
             _ if write.kind == Kind::Optional => true,
             _ if write.deadline == Some(Deadline::Relative) && !is_fresh() => false,
             (_, Response::Error(_) | Response::Null) => false,
+            // Before Redis 7, a deleted entry can be claimed. Newer servers drop the pending entry instead.
+            (_, Response::Array(ids)) if write.kind == Kind::Claim => {
+                !ids.is_empty() || self.from.version >= 7
+            }
             (_, Response::Array(each)) if write.kind == Kind::ExpireFields => {
                 each.iter().all(is_positive)
             }

@@ -63,7 +63,13 @@ impl Server {
 
     pub(super) fn connect(&self, address: &str) -> Result<Connection, String> {
         let open = || {
-            let mut connection = self.login(address)?.open(&self.signals)?;
+            let login = self.login(address)?;
+            let mut connection = login.connect(&self.signals)?;
+            match login.log_in(&mut connection, "the server refuses the login") {
+                // For a server without a password, the single word of `rediss://NAME@host` is a user.
+                Err(why) if login.tls.is_some() && why.contains("without any password") => {}
+                logged_in => logged_in?,
+            }
             // A server may refuse both commands.
             connection.call(&["CLIENT", "SETNAME", &self.client_name])?;
             connection.call(&["CLIENT", "NO-TOUCH", "ON"])?;

@@ -226,6 +226,7 @@ impl Session<'_, '_> {
 
     /// Keys with a deadline do not count: each side removes them at its own pace.
     fn do_counts_differ(&mut self) -> Result<bool, String> {
+        self.copier.from.refresh()?;
         self.copier.to.refresh()?;
         let lasting = |info: &Info| {
             info.databases()

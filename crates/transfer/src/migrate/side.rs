@@ -31,7 +31,7 @@ pub(super) fn command(words: &[&[u8]]) -> Command {
 }
 
 /// About the memory that a command takes in a server.
-pub(super) fn bytes_of_command(words: &Command) -> usize {
+pub(super) fn bytes_of_command(words: &[Vec<u8>]) -> usize {
     words.iter().map(|word| word.len() + size_of::<Vec<u8>>()).sum()
 }
 

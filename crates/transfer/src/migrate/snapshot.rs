@@ -66,8 +66,9 @@ impl Snapshots {
             && text.len() < out.to.room.batch_bytes()
         {
             out.state.note_copy(db, &key, expire.is_some(), false);
-            let mut words = vec![b"SET".to_vec(), key, std::mem::take(text)];
-            words.extend(expire.iter().flat_map(|at| ["PXAT".into(), at.0.to_string().into()]));
+            let text = std::mem::take(text);
+            let Some(at) = expire else { return out.load_string(db, key, text) };
+            let words = vec!["SET".into(), key, text, "PXAT".into(), at.0.to_string().into()];
             return out.load(db, write(words));
         }
         let Some(item) = Item::of_value(value, expire) else {

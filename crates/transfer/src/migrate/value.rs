@@ -7,7 +7,7 @@ use base::clock::unix_ms;
 use base::{Times, UnixMs};
 use image::{decode, encode};
 use store::digest::of_foreign;
-use store::{Body, Hash, Stream, Thresholds, Value};
+use store::{Body, Hash, Stream, StringRef, Thresholds, Value};
 use wire::rdb::{dump, load};
 use wire::stream::StreamId;
 
@@ -190,6 +190,7 @@ impl Difference {
             (Value::Hash(a), Value::Hash(b)) if has_deadlines(a) || has_deadlines(b) => {
                 of_hashes(a, b, now)
             }
+            (a, b) if registers(a).is_some() && registers(a) == registers(b) => None,
             (a, b) if of_foreign(a) != of_foreign(b) => Some(Difference::Value),
             (Value::Stream(a), Value::Stream(b)) if a.last_id() != b.last_id() => {
                 Some(Difference::Value)
@@ -212,6 +213,12 @@ impl Difference {
             Difference::Groups => "the positions or pending entries of consumer groups differ",
         }
     }
+}
+
+/// A HyperLogLog without its cached count, which PFCOUNT changes even on the side that follows.
+fn registers(value: Value<'_>) -> Option<[&[u8]; 2]> {
+    let Value::String(StringRef::Bytes { bytes, .. }) = value else { return None };
+    Some([bytes.get(..8)?.strip_prefix(b"HYLL")?, bytes.get(16..)?])
 }
 
 fn is_expiring(deadline: Option<UnixMs>, now: UnixMs) -> bool {

@@ -33,6 +33,9 @@ pub(super) struct Notes {
 
 impl Notes {
     pub(super) fn get(&self, db: u16, key: &[u8]) -> Option<Note> {
+        if self.notes.is_empty() {
+            return None;
+        }
         self.notes.get(&self.hasher.hash_one((db, key))).copied()
     }
 

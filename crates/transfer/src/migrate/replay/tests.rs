@@ -108,3 +108,12 @@ fn only_keys_that_are_in_step_get_commands() {
         assert_eq!(bench.read("MGET a b c"), " 1 8");
     });
 }
+
+#[test]
+fn only_a_key_that_stays_can_show_the_selected_database() {
+    Bench::each(|mut bench| {
+        (bench.position.db, bench.state.dbs) = (None, [0].into());
+        assert_eq!(bench.replay("HSET a f 1; SADD b 1; DEL a; SADD b 2; LPOP c"), "a b c");
+        assert_eq!(bench.state.origins[0].witnesses, [(b"b".to_vec(), 2)].into());
+    });
+}

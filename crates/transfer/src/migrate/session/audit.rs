@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use base::UnixMs;
 use base::clock::unix_ms;
+use remote::Info;
 
 use super::Session;
 use crate::migrate::copier::{Copier, Mode};
@@ -21,25 +22,88 @@ const SAMPLE_KEYS: usize = 16;
 const SAMPLE_KEY_BYTES_MAX: usize = 4 << 10;
 /// After a scan, the next scan waits this many times as long.
 const REST_FACTOR: u32 = 5;
+/// Events are believed again when no change was missed for this long.
+const SUSPICION: Duration = Duration::from_secs(30);
+/// Commands that always cause an event, each with that event.
+const SURE_EVENTS: [(&str, &str); 9] = [
+    ("setex", "set"),
+    ("mset", "set"),
+    ("incr", "incrby"),
+    ("incrby", "incrby"),
+    ("hset", "hset"),
+    ("hincrby", "hincrby"),
+    ("lpush", "lpush"),
+    ("rpush", "rpush"),
+    ("xadd", "xadd"),
+];
 
-#[derive(Clone, Copy, Debug)]
-struct Counts {
-    /// The master's changes and keys at the last audit.
-    writes: [u64; 2],
-    /// The events of writes that had come before those numbers were read.
-    events_before: u64,
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Events {
+    /// Without the events that no client has caused.
+    count: u64,
+    /// A bit for each row of [`SURE_EVENTS`].
+    seen: u16,
+}
+
+impl Events {
+    pub(super) fn add(&mut self, name: &str) {
+        self.count += u64::from(!matches!(name, "expired" | "evicted"));
+        for (row, (_, event)) in SURE_EVENTS.iter().enumerate() {
+            self.seen |= u16::from(*event == name) << row;
+        }
+    }
+}
+
+/// The counters of a master.
+#[derive(Debug)]
+struct Counters {
+    /// The events that had come before the counters were read.
     events: u64,
+    changes: u64,
+    keys: u64,
+    statistics: Info,
+}
+
+impl Counters {
+    fn of_side(side: &mut Side, events: &[Events]) -> Result<Vec<Counters>, String> {
+        side.refresh()?;
+        let read = |(master, events): (&mut Master, &Events)| {
+            Ok(Counters {
+                events: events.count,
+                changes: master.info.number("rdb_changes_since_last_save").unwrap_or(0),
+                keys: master.info.keys(),
+                statistics: master.connection.list(&["INFO", "commandstats"])?.concat().into(),
+            })
+        };
+        side.masters.iter_mut().zip(events).map(read).collect()
+    }
+
+    fn successes(&self, command: &str) -> u64 {
+        let counts = self.statistics.field(&format!("cmdstat_{command}")).unwrap_or_default();
+        let count = |name| Info::part(counts, name).and_then(|it| it.parse().ok()).unwrap_or(0u64);
+        count("calls").saturating_sub(count("failed_calls"))
+    }
+
+    /// Whether the master has changed keys since `former` without an event. All events of that time have come.
+    fn show_missed_change(&self, former: &Counters, events: Events) -> bool {
+        // Reading and acknowledging in a group count as changes, and cause no event.
+        let has_excuse = events.count > 0 && self.successes("xreadgroup") > 0;
+        let has_changed = self.keys > former.keys || self.changes > former.changes && !has_excuse;
+        let mut unseen =
+            SURE_EVENTS.iter().enumerate().filter(|(row, _)| events.seen >> row & 1 == 0);
+        has_changed && events.count == former.events
+            || unseen.any(|(_, (command, _))| self.successes(command) > former.successes(command))
+    }
 }
 
 #[derive(Debug)]
 pub(super) struct Audit {
-    masters: Vec<Counts>,
+    events: Vec<Events>,
+    counters: Vec<Counters>,
     /// No change before this time is missing.
     proven_until: UnixMs,
-    /// A change was missed, and no scan has begun since.
-    needs_scan: bool,
-    /// A change was missed, and no event has come since.
-    is_suspect: bool,
+    /// The last time that a missed change was found, while the events are not believed.
+    missed_at: Option<Instant>,
     running_scan: Option<(Instant, UnixMs)>,
     next_scan: Instant,
     audited_at: Instant,
@@ -47,48 +111,44 @@ pub(super) struct Audit {
 }
 
 impl Audit {
-    pub(super) fn new(side: &Side) -> Audit {
-        let counts = |master| Counts { writes: writes(master), events_before: 0, events: 0 };
-        Audit {
-            masters: side.masters.iter().map(counts).collect(),
+    pub(super) fn new(side: &mut Side) -> Result<Audit, String> {
+        let events = vec![Events::default(); side.masters.len()];
+        Ok(Audit {
             proven_until: unix_ms(),
-            needs_scan: false,
-            is_suspect: false,
+            counters: Counters::of_side(side, &events)?,
+            events,
+            missed_at: None,
             running_scan: None,
             next_scan: Instant::now(),
             audited_at: Instant::now(),
             sample: None,
-        }
+        })
     }
 
-    pub(super) fn count_events(&mut self, master: usize, events: u64) {
-        self.masters[master].events += events;
+    pub(super) fn count_events(&mut self, master: usize, new: Events) {
+        self.events[master].count += new.count;
+        self.events[master].seen |= new.seen;
     }
 
     /// `None`: the events are believed.
     pub(super) fn unproven_since(&self) -> Option<UnixMs> {
-        let is_silent = self.masters.iter().any(|counts| counts.events == 0);
-        (self.is_suspect || is_silent).then_some(self.proven_until)
+        let is_silent = self.events.iter().any(|events| events.count == 0);
+        (self.missed_at.is_some() || is_silent).then_some(self.proven_until)
     }
 
-    fn judge(&mut self, begun: UnixMs, has_missed: bool, has_events: bool) {
+    fn judge(&mut self, begun: UnixMs, has_missed: bool) {
+        let now = Instant::now();
         if let Some((scan_begun, time)) = self.running_scan.take() {
-            self.next_scan = Instant::now() + scan_begun.elapsed() * REST_FACTOR;
-            self.proven_until = time;
+            (self.next_scan, self.proven_until) = (now + scan_begun.elapsed() * REST_FACTOR, time);
+            self.missed_at.take_if(|at| at.elapsed() >= SUSPICION);
         }
-        self.needs_scan |= has_missed;
-        self.is_suspect = self.needs_scan || self.is_suspect && !has_events;
-        if !self.needs_scan {
-            self.proven_until = begun;
-        } else if Instant::now() >= self.next_scan {
-            (self.needs_scan, self.running_scan) = (false, Some((Instant::now(), unix_ms())));
+        self.missed_at = has_missed.then_some(now).or(self.missed_at);
+        match self.missed_at {
+            None => self.proven_until = begun,
+            Some(_) => self.running_scan = (now > self.next_scan).then(|| (now, unix_ms())),
         }
-        self.audited_at = Instant::now();
+        self.audited_at = now;
     }
-}
-
-fn writes(master: &Master) -> [u64; 2] {
-    [master.info.number("rdb_changes_since_last_save").unwrap_or(0), master.info.keys()]
 }
 
 impl Session<'_, '_> {
@@ -97,28 +157,17 @@ impl Session<'_, '_> {
         let is_due =
             |it: &&mut Audit| it.running_scan.is_some() || it.audited_at.elapsed() >= AUDIT_EVERY;
         let Some(audit) = self.audit.as_mut().filter(is_due) else { return Ok(()) };
-        let (begun, former, sample) = (unix_ms(), audit.masters.clone(), audit.sample.take());
-        self.copier.from.refresh()?;
-        for (counts, master) in audit.masters.iter_mut().zip(&self.copier.from.masters) {
-            (counts.writes, counts.events_before) = (writes(master), counts.events);
-        }
-        let (sample, mut has_missed) = self.compare_sample(sample)?;
+        let (begun, sample) = (unix_ms(), audit.sample.take());
+        let counters = Counters::of_side(&mut self.copier.from, &audit.events)?;
+        let (sample, differs) = self.compare_sample(sample)?;
         let audit = self.audit.as_mut().expect("a session keeps its kind of feed");
-        let mut has_events = false;
-        for (index, (now, former)) in audit.masters.iter().zip(former).enumerate() {
-            let [has_changes, has_new_keys] = [0, 1].map(|at| now.writes[at] > former.writes[at]);
-            if now.events > former.events_before {
-                has_events = true;
-            } else if has_changes || has_new_keys {
-                let master = &mut self.copier.from.masters[index];
-                has_missed |= has_new_keys || now.events == 0 || !has_consumers(master)?;
-            }
-        }
-        audit.sample = sample;
-        audit.judge(begun, has_missed, has_events);
+        let mut masters = counters.iter().zip(&audit.counters).zip(&audit.events);
+        let has_missed = masters.any(|((now, former), it)| now.show_missed_change(former, *it));
+        (audit.counters, audit.sample) = (counters, sample);
+        audit.judge(begun, has_missed || differs);
         self.backlog.needs_scan |= audit.running_scan.is_some();
-        self.context.progress.warning = audit.is_suspect.then(|| {
-            format!("keys change without events, so only scans copy them: {EVENTS_SETTING} needs the letters E and A")
+        self.context.progress.warning = audit.missed_at.map(|_| {
+            format!("keys have changed without events, so scans copy them: check that {EVENTS_SETTING} has the letters E and A")
         });
         Ok(())
     }
@@ -145,8 +194,30 @@ impl Session<'_, '_> {
     }
 }
 
-/// Reading and acknowledging in a group count as changes, and cause no event.
-fn has_consumers(master: &mut Master) -> Result<bool, String> {
-    let statistics = master.connection.ask_if_allowed(&["INFO", "commandstats"])?;
-    Ok(statistics.unwrap_or_default().concat().contains("cmdstat_xreadgroup"))
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_that_rise_without_their_events_show_a_missed_change() {
+        let counters = |changes, statistics: &str| Counters {
+            events: 0,
+            changes,
+            keys: 0,
+            statistics: statistics.to_owned().into(),
+        };
+        for (changes, statistics, event, expect) in [
+            (0, "", "expired", false),
+            (1, "", "expired", true),
+            (1, "", "sadd", false),
+            (2, "cmdstat_hset:calls=1", "set", true),
+            (1, "cmdstat_hset:calls=1", "hset", false),
+            (1, "cmdstat_hset:calls=1,failed_calls=1", "set", false),
+        ] {
+            let mut events = Events::default();
+            events.add(event);
+            let found = counters(changes, statistics).show_missed_change(&counters(0, ""), events);
+            assert_eq!(found, expect, "{changes} {statistics} {event}");
+        }
+    }
 }

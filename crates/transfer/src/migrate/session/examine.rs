@@ -15,13 +15,9 @@ use wire::resp::response::Response;
 use super::Session;
 use crate::migrate::Halt;
 use crate::migrate::copier::{Compared, Mode, Original};
-use crate::migrate::read::{self, Found};
+use crate::migrate::read::{self, COMPARED_WHOLE_BYTES_MAX, COPIED_WHOLE_BYTES_MAX, Found};
 use crate::migrate::scan::Page;
 use crate::migrate::side::{Window, command};
-
-/// A DUMP stalls a server for some milliseconds per MiB. These are the largest values that are read so, by their memory.
-const COMPARED_WHOLE_BYTES_MAX: usize = 64 << 20;
-const COPIED_WHOLE_BYTES_MAX: usize = 256 << 20;
 
 impl Session<'_, '_> {
     /// Leaves out the keys that are in the backlog. Of the receiving side, only keys that the sending side lacks are examined.

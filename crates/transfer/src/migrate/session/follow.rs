@@ -7,6 +7,7 @@ use base::clock::unix_ms;
 use wire::resp::response::Response;
 
 use super::Session;
+use super::audit::Events;
 use crate::migrate::backlog::Position;
 use crate::migrate::copier::{Copier, Mode};
 use crate::migrate::feed::Feed;
@@ -137,7 +138,7 @@ impl Session<'_, '_> {
     }
 
     fn replay_input(&mut self, index: usize, end: u64) -> Result<(), String> {
-        let (is_events, mut events) = (self.audit.is_some(), 0);
+        let (is_events, mut events) = (self.audit.is_some(), Events::default());
         self.backlog.is_current = false;
         let (feeds, mut replay) = self.replay();
         while let Some((args, position)) = feeds[index].next(end)? {
@@ -145,7 +146,7 @@ impl Session<'_, '_> {
                 let mut changes = changes::of_command(&args).into_iter();
                 changes.try_for_each(|change| replay.apply(index, position, change))?;
             } else if let Some((change, event)) = changes::of_event(&args) {
-                events += u64::from(!matches!(event, "expired" | "evicted"));
+                events.add(event);
                 replay.apply(index, position, change)?;
             }
         }
@@ -185,17 +186,19 @@ impl Session<'_, '_> {
 
     /// A master repeats SELECT only when the database changes. Until then, a key that exists in one database names it.
     fn find_selected_db(&mut self, index: usize) -> Result<(), Halt> {
-        let Some(witness) = self.replayer.origins[index].witness.clone() else { return Ok(()) };
+        let witnesses = self.replayer.origins[index].witnesses.iter();
+        let oldest = witnesses.min_by_key(|(_, since)| **since).map(|(key, _)| key.clone());
+        let (Some(key), None) = (oldest, self.feeds[index].position.db) else { return Ok(()) };
         let master = &mut self.copier.from.masters[index];
         let (info, mut found) = (master.connection.info()?, Vec::new());
         for db in info.databases().map(|it| it.db) {
-            let exists = [b"EXISTS".as_slice(), &witness.key];
+            let exists = [b"EXISTS".as_slice(), &key];
             if !master.select(db)? || master.connection.call(&exists)? != Response::Integer(0) {
                 found.push(db);
             }
         }
         self.catch_up()?;
-        let since = self.replayer.origins[index].witness.take().and_then(|it| it.since);
+        let since = self.replayer.origins[index].witnesses.remove(&key);
         if let (&[db], Some(since)) = (&found[..], since)
             && since <= Position::end_of(&info)?.offset
         {

@@ -60,7 +60,7 @@ pub(super) fn open<'s, 'o>(
     let origins = from.masters.iter().zip(replayed).map(|(master, replays_after)| Origin {
         slots: master.slots.clone(),
         replays_after,
-        witness: None,
+        witnesses: Default::default(),
     });
     let mut replayer = Replayer::default();
     (replayer.origins, replayer.is_off) = (origins.collect(), is_paused);
@@ -72,7 +72,7 @@ pub(super) fn open<'s, 'o>(
         rounds_cover: context.copied_until(backlog),
         copied_before: context.progress.copied,
         evicted_before: to.evicted(),
-        audit: (!from.has_offsets).then(|| Audit::new(&from)),
+        audit: (!from.has_offsets).then(|| Audit::new(&mut from)).transpose()?,
         copier: Copier::new(from, to, !order.is_cut_over),
         context,
         backlog,
