@@ -33,7 +33,11 @@ impl Snapshots {
     pub(super) fn load(&mut self, feeds: &mut [Feed], mut out: Replay<'_>) -> Result<bool, String> {
         let Some(feed) = feeds.get_mut(self.feed) else { return Ok(false) };
         let address = out.from.masters[self.feed].address.clone();
-        let failed = |why: String| format!("the snapshot of {address} cannot be used: {why}");
+        // The reason may name a key, and users who may not see data read the status.
+        let failed = |why: String| {
+            tracing::warn!(address, why, "the snapshot cannot be used");
+            format!("the snapshot of {address} cannot be used, so its keys are read one by one")
+        };
         match feed.snapshot()? {
             Some(bytes) if !self.is_at_end => self.reader.feed(&bytes),
             Some(_) => {}
