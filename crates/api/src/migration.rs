@@ -297,7 +297,7 @@ pub struct MigrationProblem {
 pub struct KeyComparison {
     /// Keys with the same type, value and deadlines on both sides.
     pub equal: u64,
-    /// Keys that clients wrote during the comparison. These keys are copied again.
+    /// Keys that clients wrote during the comparison. These keys were not compared.
     pub changing: u64,
     pub differing: KeyList,
     /// Keys that cannot be copied. Only the result of an operation lists them here.

@@ -286,7 +286,7 @@ async fn switch(
 
 fn print_comparison(comparison: &KeyComparison, is_repaired: bool) {
     let KeyComparison { equal, changing, differing, failed, .. } = comparison;
-    say(format_args!("equal keys: {equal}; written meanwhile, and copied again: {changing}"));
+    say(format_args!("equal keys: {equal}; written meanwhile, and not compared: {changing}"));
     print_keys(if is_repaired { "different, and repaired" } else { "different" }, differing);
     print_keys("not copied", failed);
     print_set_aside(comparison);

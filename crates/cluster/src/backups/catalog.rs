@@ -132,7 +132,7 @@ fn worth(part: &Backup) -> u8 {
 
 fn put_together(parts: Parts<'_>, instance: &Instance) -> Option<Found> {
     let Parts { by_shard, places } = parts;
-    // The part of a shard without slots has no cut, and an earlier time.
+    // A part with a cut gives the backup its time. A shard without slots writes its part earlier, without a cut.
     let first = *by_shard.values().min_by_key(|part| part.cut.is_none())?;
     let worst = by_shard.values().min_by_key(|part| worth(part))?;
     let shards: Vec<ShardId> = by_shard.keys().copied().collect();
