@@ -57,10 +57,7 @@ pub fn set(server: &mut Connection, is_wanted: bool) -> Result<(), String> {
 fn raise(server: &mut Connection) -> Result<(), String> {
     let Setting { name, value, lag_name } = Setting::read(server)??;
     let (replicas, has_lag) = if let Some(before) = decode(&value) {
-        // The next CONFIG SET hides that the fence came from the file. A counted rewrite keeps that fact for `lift`.
-        if ConfigCalls::read(server)?.is_fence_from_file() {
-            server.call(&REWRITE)?;
-        }
+        mark_fence_from_file(server)?;
         before
     } else {
         let lag = server.ask(&["CONFIG", "GET", lag_name])?;
@@ -70,6 +67,30 @@ fn raise(server: &mut Connection) -> Result<(), String> {
     server.ask(&["CONFIG", "SET", name, &encode(replicas, has_lag).to_string()])?;
     if !has_lag {
         server.ask(&["CONFIG", "SET", lag_name, LAG_SECONDS])?;
+    }
+    Ok(())
+}
+
+/// Takes over a fence that an earlier call has raised. Returns false if the fence is gone.
+///
+/// Never writes [`SETTING`]: a user may lift the fence right after the read, and a write would undo that.
+pub fn keep(server: &mut Connection) -> Result<bool, String> {
+    let Setting { value, lag_name, .. } = Setting::read(server)??;
+    let Some((_, has_lag)) = decode(&value) else { return Ok(false) };
+    mark_fence_from_file(server)?;
+    // The earlier call may have been interrupted before this step.
+    if !has_lag {
+        server.ask(&["CONFIG", "SET", lag_name, LAG_SECONDS])?;
+    }
+    Ok(true)
+}
+
+/// A server that is fenced without any CONFIG SET has the fence in its file. After a CONFIG SET, [`lift`] could not tell that.
+/// So this sends CONFIG REWRITE, which `lift` finds in the statistics.
+fn mark_fence_from_file(server: &mut Connection) -> Result<(), String> {
+    let calls = ConfigCalls::read(server)?;
+    if calls.is_fence_from_file() && !calls.was_rewritten() {
+        server.call(&REWRITE)?;
     }
     Ok(())
 }
@@ -125,8 +146,11 @@ impl ConfigCalls {
 
     /// For a fenced server.
     fn may_file_have_fence(&self) -> bool {
-        let was_rewritten = self.has("rewrite", "calls") || self.has_failed_rewrite();
-        was_rewritten || !self.is_complete() || self.is_fence_from_file()
+        self.was_rewritten() || !self.is_complete() || self.is_fence_from_file()
+    }
+
+    fn was_rewritten(&self) -> bool {
+        self.has("rewrite", "calls") || self.has_failed_rewrite()
     }
 
     fn has_failed_rewrite(&self) -> bool {

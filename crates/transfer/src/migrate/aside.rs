@@ -3,20 +3,23 @@
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use api::MigrationWork;
 use base::clock::unix_ms;
 use wire::resp::response::encode_command;
 
+use super::backlog::Backlog;
 use super::side::command;
 use super::value::{Item, commands};
 
 /// Every server with streams understands the commands for this version.
 const VERSION: u32 = 5;
 
-pub(super) fn new_path(work: &MigrationWork) -> PathBuf {
-    work.file.with_file_name(format!("set-aside-{}-{}.resp", work.instance, unix_ms().0))
+/// See [`Backlog::aside`].
+pub(super) fn begin(work: &MigrationWork, backlog: &mut Backlog) {
+    let name = || format!("set-aside-{}-{}.resp", work.instance, unix_ms().0);
+    backlog.aside.get_or_insert_with(|| work.file.with_file_name(name()));
 }
 
 /// Returns when the values are on the disk.

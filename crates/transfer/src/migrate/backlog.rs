@@ -108,7 +108,7 @@ pub(super) struct Backlog {
     pub(super) copied_until: Option<UnixMs>,
     pub(super) acquaintance: Acquaintance,
     pub(super) is_paused: bool,
-    /// Until the scan ends, each value that differs is saved in this file before it is overwritten.
+    /// Until the scan or the repair ends, each value that differs is saved in this file before it is overwritten.
     pub(super) aside: Option<PathBuf>,
     pub(super) last_aside: Option<PathBuf>,
 }

@@ -19,12 +19,23 @@ const THREADS_COUNT_MAX: usize = 32;
 /// The longest list of servers in a warning.
 const NAMED_BYTES_MAX: usize = 512;
 
+#[derive(Clone, Copy, Debug)]
+enum Action {
+    Leave,
+    Raise,
+    /// Fails if the fence is gone.
+    Keep,
+    Lift,
+}
+
 /// Works on every master that answers, and returns the first failure. `confirm` fails unless the order is the newest.
+/// The masters in `fenced` are not fenced again: a missing fence is the only sign that other clients have written there.
 /// Returns [`api::MigrationProgress::fence_warning`].
 pub(super) fn apply(
     server: &Server,
     layout: &Layout,
     wanted: Option<bool>,
+    fenced: &[String],
     confirm: &dyn Fn() -> Result<(), Halt>,
 ) -> Result<Option<String>, Halt> {
     let (mut doubts, mut histories) = (Vec::new(), Vec::new());
@@ -35,7 +46,13 @@ pub(super) fn apply(
         if fences_replicas {
             histories.push((address.to_owned(), history(&connection.info().map_err(at(address))?)));
         }
-        let doubt = apply_one(&mut connection, &server.client_name, wanted).map_err(|why| match is_refusal(&why) {
+        let action = match wanted {
+            None => Action::Leave,
+            Some(true) if fenced.iter().any(|it| it == address) => Action::Keep,
+            Some(true) => Action::Raise,
+            Some(false) => Action::Lift,
+        };
+        let doubt = apply_one(&mut connection, &server.client_name, action).map_err(|why| match is_refusal(&why) {
             true => Halt::Refused(format!(
                 "{address} refuses CONFIG SET {}, which stops its writers: {why:.80}. Stop them yourself, and say --writers-stopped",
                 fence::SETTING
@@ -66,25 +83,29 @@ pub(super) fn apply(
 fn apply_one(
     connection: &mut Connection,
     own_name: &str,
-    wanted: Option<bool>,
+    action: Action,
 ) -> Result<Option<&'static str>, String> {
     let prefix = own_name.trim_end_matches(|it| it != ':');
     disconnect(connection, "name", |name| name.starts_with(prefix) && name != own_name)?;
-    match wanted {
-        None => Ok(None),
-        Some(true) => {
-            fence::set(connection, true)?;
-            // A blocked client would pop the elements that the way back writes. Before Redis 6, an open transaction would run.
-            disconnect(connection, "flags", |flags| flags.contains(['b', 'x'])).map(|()| None)
+    match action {
+        Action::Leave => return Ok(None),
+        Action::Lift => return lift(connection),
+        Action::Raise => fence::set(connection, true)?,
+        Action::Keep if fence::keep(connection)? => {}
+        Action::Keep => return Err("the server takes writes again".to_owned()),
+    }
+    // A blocked client would pop the elements that the way back writes. Before Redis 6, an open transaction would run.
+    disconnect(connection, "flags", |flags| flags.contains(['b', 'x'])).map(|()| None)
+}
+
+fn lift(connection: &mut Connection) -> Result<Option<&'static str>, String> {
+    match fence::lift(connection) {
+        // A server that refuses CONFIG was never fenced, unless the right was withdrawn since.
+        Err(why) if is_refusal(&why) => {
+            let is_fenced = fence::Setting::read(connection)?.is_ok_and(|it| it.is_fence());
+            Ok(is_fenced.then_some("CONFIG SET has failed"))
         }
-        Some(false) => match fence::lift(connection) {
-            // A server that refuses CONFIG was never fenced, unless the right was withdrawn since.
-            Err(why) if is_refusal(&why) => {
-                let is_fenced = fence::Setting::read(connection)?.is_ok_and(|it| it.is_fence());
-                Ok(is_fenced.then_some("CONFIG SET has failed"))
-            }
-            is_clean => Ok((!is_clean?).then_some("CONFIG REWRITE has failed")),
-        },
+        is_clean => Ok((!is_clean?).then_some("CONFIG REWRITE has failed")),
     }
 }
 
@@ -151,7 +172,7 @@ fn lift_on_replicas(
         confirm()?;
         for (replica, connection) in replicas.iter().zip(connections) {
             let lifted =
-                connection.and_then(|mut it| apply_one(&mut it, &server.client_name, Some(false)));
+                connection.and_then(|mut it| apply_one(&mut it, &server.client_name, Action::Lift));
             let doubt = lifted.unwrap_or_else(|why| {
                 tracing::info!(replica, why, "the replica may still have a fence");
                 Some("not reached")
@@ -196,4 +217,33 @@ fn disconnect(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use api::OldServer;
+    use testkit::client::{Client, Response};
+    use testkit::differential::RedisServer;
+    use testkit::needs::needs;
+
+    use super::*;
+
+    #[test]
+    fn a_fence_that_a_user_lifts_after_the_check_stays_lifted() {
+        let Some(redis) = needs("redis-server", RedisServer::start()) else { return };
+        let spec = OldServer { addresses: vec![redis.address()], ..OldServer::default() };
+        let mut server = Server::new(&spec, "test:1".to_owned(), Default::default()).unwrap();
+        let layout = server.layout().unwrap();
+        let say = |line| Client::connect(&redis.address()).unwrap().say(line);
+        let lift = || {
+            say("CONFIG SET min-replicas-to-write 0");
+            Ok(())
+        };
+        assert!(apply(&server, &layout, Some(true), &[], &lift).is_ok());
+        assert!(matches!(say("INCR n"), Response::Error(why) if why.starts_with("NOREPLICAS")));
+
+        let kept = apply(&server, &layout, Some(true), &spec.addresses, &lift);
+        assert!(matches!(kept, Err(Halt::Failed(why)) if why.contains("takes writes again")));
+        assert_eq!(say("INCR n"), Response::Integer(1));
+    }
 }

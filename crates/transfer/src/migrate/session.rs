@@ -28,7 +28,7 @@ use super::scan::Scan;
 use super::server::{Layout, Server, replicas};
 use super::snapshot::Snapshots;
 use super::value::Difference;
-use super::{Halt, Key, libraries};
+use super::{Halt, Key, aside, libraries};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Writers that a user has stopped must be silent for this long.
@@ -267,6 +267,10 @@ impl Session<'_, '_> {
                 match is_changing {
                     true => found.changing += 1,
                     false => found.differing.add(key.0, &key.1, difference.text()),
+                }
+                // Another client may have written this value without leaving a sign.
+                if repairs && !is_changing && self.order().is_cut_over {
+                    aside::begin(&self.context.work, self.backlog);
                 }
                 if is_changing || repairs {
                     self.backlog.add(key);

@@ -281,7 +281,9 @@ impl Side {
         }
         let received = expected.iter().map(|(index, it)| self.masters[*index].receive(it));
         let all = received.collect::<Result<_, _>>()?;
-        self.masters.iter_mut().try_for_each(Master::respect_lifting).map(|()| all)
+        // A user may have lifted the fences of several masters.
+        let respected = Vec::from_iter(self.masters.iter_mut().map(Master::respect_lifting));
+        respected.into_iter().collect::<Result<(), _>>().map(|()| all)
     }
 
     /// Returns whether there was a redirect.

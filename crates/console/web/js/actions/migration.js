@@ -181,9 +181,10 @@ export const compare = (name) =>
  * @param {Api.MigrationSwitched} result
  * @returns {string | [string, "look", string]}
  */
-function switched({ writes_to, warnings }) {
+function switched({ writes_to, warnings, comparison: { differing, set_aside } }) {
   const text = `Point your applications at ${writes_to}.`;
-  return warnings.length > 0 ? [text, "look", warnings.join("; ")] : text;
+  const notes = set_aside && differing.count > 0 ? [...warnings, setAsideText(set_aside)] : warnings;
+  return notes.length > 0 ? [text, "look", notes.join("; ")] : text;
 }
 
 /** @param {import("../parts/form.js").Values} values */

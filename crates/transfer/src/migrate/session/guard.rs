@@ -30,10 +30,11 @@ pub(super) fn fence(
             overwrite_carefully(&context.work, backlog);
         }
     }
-    let (mut answering, mut failure) = (layout.clone(), Ok(()));
+    let (mut answering, mut fenced, mut failure) = (layout.clone(), Vec::new(), Ok(()));
     if order.is_cut_over && order.complete_keys.is_some() && pause(context).is_none() {
         answering.masters.retain(|(address, _)| {
             let examined = examine(context, backlog, server, address);
+            fenced.extend((examined == Ok(true)).then(|| address.clone()));
             examined.map_err(|why| failure = Err(why)).is_ok()
         });
     }
@@ -47,25 +48,26 @@ pub(super) fn fence(
         Some(true) if pause(context).is_some() => None,
         wanted => wanted,
     };
-    context.progress.fence_warning =
-        fence::apply(server, &answering, wanted, &|| context.confirm(own, &server.signals))?;
+    let confirm = || context.confirm(own, &server.signals);
+    context.progress.fence_warning = fence::apply(server, &answering, wanted, &fenced, &confirm)?;
     failure?;
     context.progress.fenced_order = order.number;
     context.report(backlog);
     Ok(())
 }
 
+/// Returns whether the master is as the migration has left it.
 fn examine(
     context: &mut Context<'_>,
     backlog: &mut Backlog,
     server: &Server,
     address: &str,
-) -> Result<(), String> {
+) -> Result<bool, String> {
     let mut master = Master::new(address.to_owned(), Default::default(), server.connect(address)?);
     master.info = master.connection.info()?;
     let order = &context.work.order;
     match backlog.acquaintance.examine_follower(&mut master, order)? {
-        Follower::Ours => {}
+        Follower::Ours => return Ok(true),
         Follower::Restarted => overwrite_carefully(&context.work, backlog),
         // The user has asked to overwrite the keys that differ.
         Follower::Foreign(why)
@@ -76,13 +78,13 @@ fn examine(
         }
         Follower::Foreign(why) => context.progress.loss = Some(why),
     }
-    Ok(())
+    Ok(false)
 }
 
 /// Makes the next session compare all keys, and set aside the values that differ.
 fn overwrite_carefully(work: &MigrationWork, backlog: &mut Backlog) {
     backlog.context.clear();
-    backlog.aside.get_or_insert_with(|| aside::new_path(work));
+    aside::begin(work, backlog);
     backlog.save(&work.file);
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Instant;
 
 use base::Slot;
+use serde_json::Value;
 use testkit::certificates::Authority;
 use testkit::cluster::{self, is_ready, list};
 use testkit::differential::{Peer, RedisServer};
@@ -142,18 +143,32 @@ fn a_change_of_a_large_key_is_sent_as_a_change_in_both_directions() {
     change(&old, &new);
     assert_eq!(json(&site, "migrate cutover default")["comparison"]["equal"], 1003);
     change(&new, &old);
+    let sets = calls(&old, &["config|set"]);
     assert_eq!(json(&site, "migrate verify default")["equal"], 1003);
+    assert_eq!(calls(&old, &["config|set"]), sets, "a repeated fence could undo a user's lifting");
+    writes_by_hand_are_kept(&site, &old);
+}
 
-    // An operator goes back by hand.
-    send(&old, "CONFIG SET min-replicas-to-write 0; SELECT 2; RPUSH orders 7");
-    refused(&site, "migrate back default", "takes writes from other clients");
-    assert_eq!(text(&old, "SELECT 2; RPUSH orders 8"), "2");
-    assert!(refused(&site, "migrate verify default", "differ").contains("orders"));
-    let repaired = json(&site, "migrate verify default --repair");
-    assert_eq!([text(&old, "SELECT 2; EXISTS orders"), text(&old, "DEL z")], ["0", "NOREPLICAS"]);
-    let saved = fs::read_to_string(repaired["set_aside"].as_str().unwrap()).unwrap();
-    let words = Vec::from_iter(saved.lines().filter(|line| !line.starts_with(['*', '$'])));
-    assert_eq!(words.join(" "), "SELECT 2 UNLINK orders RPUSH orders 7 8");
+/// After the cutover, a user admits writers to the old server.
+fn writes_by_hand_are_kept(site: &Site, old: &str) {
+    const FENCE: &str = "CONFIG SET min-replicas-to-write";
+    let saved = |comparison: &Value| {
+        let file = fs::read_to_string(comparison["set_aside"].as_str().unwrap()).unwrap();
+        Vec::from_iter(file.lines().filter(|line| !line.starts_with(['*', '$']))).join(" ")
+    };
+    send(old, &format!("{FENCE} 0; SELECT 2; RPUSH orders 7"));
+    refused(site, "migrate back default", "takes writes from other clients");
+    assert_eq!(text(old, "SELECT 2; RPUSH orders 8"), "2");
+    assert!(refused(site, "migrate verify default", "differ").contains("orders"));
+    let repaired = json(site, "migrate verify default --repair");
+    assert_eq!([text(old, "SELECT 2; EXISTS orders"), text(old, "DEL z")], ["0", "NOREPLICAS"]);
+    assert_eq!(saved(&repaired), "SELECT 2 UNLINK orders RPUSH orders 7 8");
+
+    // The fence is back before the migration can miss it.
+    let write = "EVAL redis.call('RPUSH','orders',9) 0";
+    send(old, &format!("MULTI; {FENCE} 0; {write}; {FENCE} 1000000; EXEC"));
+    let switched = json(site, "migrate back default");
+    assert_eq!(saved(&switched["comparison"]), "SELECT 0 UNLINK orders RPUSH orders 9");
 }
 
 #[test]
