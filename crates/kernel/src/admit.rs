@@ -92,8 +92,9 @@ impl AdmissionContext<'_> {
             return Admission::Deny(denial);
         }
         if let Some(sharding) = sharding
-            && let Some(elsewhere) =
-                sharding.refuse(spec, args, session, keys.grouping(), self.slot)
+            && let Some(elsewhere) = sharding
+                .refuse(spec, args, session, keys.grouping(), self.slot)
+                .or_else(|| sharding.look_closely(spec, args, session, node.grouping_ahead()?))
         {
             return Admission::Redirect(elsewhere);
         }

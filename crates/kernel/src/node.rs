@@ -79,6 +79,8 @@ pub struct Node {
     /// The node as a participant in transactions over shards.
     pub(crate) participant: transactions::Participant,
     grouping_request: grouping::GroupingRequest,
+    /// See [`Node::grouping_ahead`].
+    pub(crate) grouping_ahead: Option<base::Grouping>,
     /// Settings are those of an instance, and change in its config servers. `None`: they are this node's own.
     pub(crate) instance: Option<Box<InstanceSettings>>,
     pub scripts: Scripts,
@@ -118,6 +120,7 @@ impl Node {
             cuts: CutCoordinator::default(),
             participant: transactions::Participant::default(),
             grouping_request: grouping::GroupingRequest::default(),
+            grouping_ahead: None,
             instance: None,
             scripts: Scripts::default(),
             departure: Departure::default(),

@@ -248,7 +248,8 @@ impl Sharding {
         self.look_closely(spec, args, session, grouping)
     }
 
-    fn look_closely(
+    /// [`Sharding::refuse`] without its short cuts.
+    pub(crate) fn look_closely(
         &self,
         spec: &CommandSpec,
         args: &Args<'_>,

@@ -41,7 +41,7 @@
 //!                                                    slot, and brings what was published here since then
 //!   DENIED <reason> <context> <object> <user> <client>   by a proxy: it has refused this, and ACL LOG is to show it
 //!   MAP <version>                                    by a proxy: the shards and their masters, if the routes here are newer
-//!   GROUPING                                         by a proxy with each probe, and by an empty shard: the key groups in force
+//!   GROUPING                                         by a proxy with each probe, and by a new master: the key groups in force
 //!   PROBE <version> [<node> ...]                     by a proxy, once a second: the same; it gets no answer from these nodes
 //!   SCRIPT <sha>                                     by a proxy: the text of this script, for other shards
 //!   LEARN <text> <0 | 1> <age us>                    by a proxy: a script of the instance, which came by EVAL or by SCRIPT LOAD
@@ -166,7 +166,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Denied => denied(cx, &words)?,
         Verb::Map => return proxies::map(cx, &words),
         Verb::Probe => return proxies::probe(cx, peer, &words),
-        Verb::Grouping => return proxies::grouping(cx, &words),
+        Verb::Grouping => return proxies::grouping(cx, peer, &words),
         Verb::Script => return proxies::script(cx, &words),
         Verb::Cache => return proxies::cache(cx, &words),
         Verb::Learn => proxies::learn(cx, &words)?,

@@ -42,6 +42,9 @@ impl ExecutionContext<'_> {
             }
             Regroup::Export(groups, range) => {
                 let next = self.keys.grouping().with(range, groups);
+                // The other shards run the same round, so their lead shrinks.
+                let ahead = self.node.grouping_ahead.take().filter(|it| it != self.keys.grouping());
+                self.node.grouping_ahead = ahead.map(|it| it.with(range, groups));
                 Ok(encode(
                     &self
                         .keys

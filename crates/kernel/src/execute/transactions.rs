@@ -112,12 +112,8 @@ impl ExecutionContext<'_> {
             && text.starts_with("MOVED ")
             && self.node.front.proxies.noted.contains(&token)
         {
-            return self.redirect(
-                token,
-                spec,
-                args,
-                &format!("{text} {}", self.keys.grouping()).into(),
-            );
+            let grouping = self.node.grouping_ahead().unwrap_or(self.keys.grouping());
+            return self.redirect(token, spec, args, &format!("{text} {grouping}").into());
         }
         self.redirect(token, spec, args, error)
     }
@@ -260,7 +256,11 @@ impl ExecutionContext<'_> {
         if self.keys.is_global() && !self.keys.transactions.is_atomic {
             return Admission::Fail(Failure::Refused(IN_GLOBAL.to_owned()));
         }
-        let has_keys = locks.keys.iter().all(|key| self.keys.serves(key));
+        let ahead = self.node.grouping_ahead();
+        let has_keys = locks.keys.iter().all(|key| {
+            self.keys.serves(key)
+                && ahead.is_none_or(|it| sharding.slots().contains(it.slot_of(key)))
+        });
         // A command about all keys needs all shards, and must not reach the copy that a move is making.
         let is_settled =
             sharding.routes().version <= step.header.routes && self.keys.taking.is_none();

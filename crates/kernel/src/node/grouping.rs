@@ -1,9 +1,17 @@
-//! An empty shard takes the key groups of an older shard before it serves.
+//! The replacement of a lost shard asks an older shard for the key groups before it serves.
 //!
-//! The replacement of a lost shard begins with slots and without groups. That shard would accept keys that other shards hold.
-//! No round changes the grouping meanwhile, because a round needs every shard.
+//! With other groups, the replacement would accept keys that other shards hold.
+//!
+//! | the replacement | with the answer |
+//! |---|---|
+//! | is empty | takes that grouping |
+//! | comes from an archive that lacks the last rounds | redirects the keys that those rounds moved away, until new rounds have run |
+//!
+//! No round changes the grouping during the request, because a round needs every shard.
 
-use base::{Grouping, Tick};
+use std::task::Poll;
+
+use base::{Grouping, Slot, Tick};
 use protocol::Verb;
 use replication::slots::{Question, SlotsTarget};
 use wire::resp::response::Response;
@@ -13,37 +21,80 @@ use crate::node::Node;
 
 /// The time between two requests, ms.
 const RETRY_MS: u64 = 50;
+/// The longest wait of a shard with data, ms. Such a shard also asks after a failover during a change of the groups.
+const WAIT_MS_MAX: u64 = 2_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct GroupingRequest {
     pending: Option<Question<Response>>,
     attempts: usize,
     retry_at: Tick,
+    begun: Option<Tick>,
 }
 
 impl Node {
-    /// Returns whether the shard has its grouping. The caller may write to the log, and calls again otherwise.
+    /// Whether this master does not know yet which keys belong to its slots. Reads wait, too.
+    pub(crate) fn lacks_grouping(&self, keys: &Keyspace) -> bool {
+        self.env.holds.owes_slots && (keys.is_blank() || self.may_lack_rounds(keys))
+    }
+
+    /// The grouping of the other shards, if this master lacks rounds that those shards have run.
+    #[inline]
+    pub(crate) fn grouping_ahead(&self) -> Option<&Grouping> {
+        let is_master = || self.replication.as_ref().is_some_and(|role| role.is_master());
+        self.grouping_ahead.as_ref().filter(|_| is_master())
+    }
+
+    /// Returns whether the shard may serve. The caller may write to the log, and calls again otherwise.
     pub(super) fn learn_grouping(&mut self, keys: &mut Keyspace, now: Tick) -> bool {
-        let (Some(sharding), Some(role)) = (&self.sharding, &self.replication) else { return true };
-        // A shard without slots gets the grouping with its first slots.
-        if !keys.is_blank() || sharding.has_no_slots() {
-            return true;
+        self.grouping_ahead = None;
+        if keys.is_blank() {
+            // Without the parameter, groups exist only while they are being dissolved. Then the shard asks only once.
+            let needs_answer = !self.env.config.settings().keep_together.is_empty();
+            let Poll::Ready(theirs) = self.ask_older_shard(now, needs_answer) else { return false };
+            theirs.inspect(|grouping| keys.adopt_grouping(grouping));
+        } else if self.may_lack_rounds(keys)
+            && now.ms_since(*self.grouping_request.begun.get_or_insert(now)) < WAIT_MS_MAX
+        {
+            let Poll::Ready(theirs) = self.ask_older_shard(now, true) else { return false };
+            let done = self.slots_done(keys.grouping());
+            self.grouping_ahead = theirs.filter(|theirs| self.slots_done(theirs) > done);
         }
-        // Without the parameter, groups exist only while they are being dissolved. Then the shard asks only once.
-        let needs_answer = !self.env.config.settings().keep_together.is_empty();
+        self.grouping_request = GroupingRequest::default();
+        true
+    }
+
+    /// A shard with an open round does not ask: the other shards answer only after that round.
+    fn may_lack_rounds(&self, keys: &Keyspace) -> bool {
+        self.slots_done(keys.grouping()) < Slot::COUNT && !keys.transactions.table.is_all_locked()
+    }
+
+    /// `keep-together` is in force below this plain slot.
+    fn slots_done(&self, grouping: &Grouping) -> usize {
+        grouping.first_difference(&self.env.config.settings().keep_together).unwrap_or(Slot::COUNT)
+    }
+
+    /// `None`: no shard tells its grouping. `needs_answer`: a failed request is repeated.
+    fn ask_older_shard(&mut self, now: Tick, needs_answer: bool) -> Poll<Option<Grouping>> {
+        // A shard without slots gets the grouping with its first slots.
+        let sharding = self.sharding.as_ref().filter(|sharding| !sharding.has_no_slots());
+        let (Some(sharding), Some(role)) = (sharding, &self.replication) else {
+            return Poll::Ready(None);
+        };
+        let unanswered = |is_final: bool| {
+            if is_final || !needs_answer { Poll::Ready(None) } else { Poll::Pending }
+        };
         let request = &mut self.grouping_request;
         if let Some(pending) = &request.pending {
-            let Some(answer) = pending.outcome() else { return false };
+            let Some(answer) = pending.outcome() else { return Poll::Pending };
             (request.pending, request.retry_at) = (None, now.plus_ms(RETRY_MS));
             if let Ok(Response::Bulk(text)) = &answer
                 && let Some(grouping) = Grouping::parse(text)
             {
-                keys.adopt_grouping(&grouping);
-                return true;
+                return Poll::Ready(Some(grouping));
             }
             // A master of 0.4.0 answers only proxies.
-            let is_unsupported = answer.is_err_and(|why| why.contains("a proxy says POLLUX SERVE"));
-            return is_unsupported || !needs_answer;
+            return unanswered(answer.is_err_and(|why| why.contains("a proxy says POLLUX SERVE")));
         }
         // Only older shards are asked, so the shards of a new instance do not wait for each other in a circle.
         let mut older = Vec::from_iter(&sharding.routes().shards);
@@ -51,7 +102,7 @@ impl Node {
         let masters =
             Vec::from_iter(older.iter().filter_map(|it| Some((it.shard, it.master.as_ref()?))));
         if masters.is_empty() {
-            return older.is_empty() || !needs_answer;
+            return unanswered(older.is_empty());
         }
         if now >= request.retry_at {
             let (shard, master) = masters[request.attempts % masters.len()];
@@ -66,6 +117,6 @@ impl Node {
                 )
                 .ok();
         }
-        false
+        Poll::Pending
     }
 }

@@ -58,6 +58,7 @@ impl Node {
             || !self.replication.as_ref().is_some_and(|role| role.is_master())
         {
             // The next master writes the record.
+            self.grouping_request = Default::default();
             return;
         }
         let now = monotonic_clock();
@@ -69,11 +70,6 @@ impl Node {
         } else {
             self.env.holds.owes_slots = true;
         }
-    }
-
-    /// Whether this master does not know yet which keys belong to its slots. Reads wait, too.
-    pub(crate) fn lacks_grouping(&self, keys: &Keyspace) -> bool {
-        self.env.holds.owes_slots && keys.is_blank()
     }
 
     /// How clients are to speak with the node, in the words of Redis.

@@ -245,8 +245,11 @@ impl Run<'_, '_> {
             return None;
         }
         let home = if self.allows_all_slots { None } else { Some(&mut self.home) };
-        let refusal =
-            sharding.refuse_scripted(spec, args, session, self.cx.command.keys.grouping(), home);
+        let refusal = sharding
+            .refuse_scripted(spec, args, session, self.cx.command.keys.grouping(), home)
+            .or_else(|| {
+                sharding.refuse_scripted(spec, args, session, self.cx.node.grouping_ahead()?, None)
+            });
         let keys = &mut *self.cx.command.keys;
         let refusal = refusal.or_else(|| keys.is_locked(spec, args).then_some(LOCKED))?;
         keys.fail_trial();

@@ -9,11 +9,11 @@ use base::routes::{NodeRoute, Routes, ShardRoute};
 use base::{Incarnation, NodeId, ShardId, SlotSet};
 use testkit::client::Client;
 use testkit::wait::until;
-use transactions::message::Request;
+use transactions::message::{self, Failure, Request, Then};
 use wire::resp::response::Response;
 
 use crate::shard::{Agent, Node, call, free_endpoint, text};
-use crate::sharded::transactions::{export, id, send};
+use crate::sharded::transactions::{export, id, send, step};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;
@@ -131,7 +131,7 @@ fn routes(nodes: &[Node; 2], at: [SocketAddr; 2], version: u64, slots: [&str; 2]
     Routes { version, shards: vec![shard(0), shard(1)], ..Routes::default() }
 }
 
-fn tell(agents: &mut [Agent; 2], routes: &Routes) {
+fn tell(agents: &mut [Agent], routes: &Routes) {
     let routes = serde_json::to_string(routes).unwrap();
     agents.iter_mut().for_each(|agent| agent.order(&format!("ROUTES {routes}")));
 }
@@ -495,4 +495,47 @@ fn the_empty_replacement_of_a_shard_serves_only_with_the_key_groups_of_the_other
     for command in ["GET q:2", "SET q:2 lost"] {
         assert_eq!(text(&replacement.say(command)), format!("MOVED 11377 {}", at[0]));
     }
+}
+
+#[test]
+fn a_shard_that_lacks_a_round_redirects_the_keys_that_the_round_has_moved() {
+    let (dir, at) = (tempfile::tempdir().unwrap(), [free_endpoint(), free_endpoint()]);
+    let start =
+        |shard: u32| Node::start_of(dir.path(), shard + 1, ShardId(shard), at[shard as usize]);
+    let round = |node: &Node, number, groups| {
+        let mut link = node.proxy();
+        send(&mut link, &export(number, groups));
+        send(&mut link, &Request::End { id: id(number), is_committed: true });
+    };
+    let nodes = [0, 1].map(start);
+    let mut agents = nodes.each_ref().map(Node::agent);
+    tell(&mut agents, &routes(&nodes, at, 1, [STAYING, MOVING]));
+    agents[0].make_master(1, at[0], LONG_MS);
+    assert_eq!(text(&agents[1].make_master(1, at[1], LONG_MS).say("SET q:2 archived")), "OK");
+    let [survivor, lost] = nodes;
+    lost.stop();
+    round(&survivor, 1, "q:*");
+
+    let nodes = [survivor, start(1)];
+    agents[1] = nodes[1].agent();
+    agents[1].order(r#"SETTINGS {"instance":"shop","params":{"keep-together":"q:*"},"users":{}}"#);
+    tell(&mut agents[1..], &routes(&nodes, at, 1, [STAYING, MOVING]));
+    let mut restored = agents[1].make_master(2, at[1], LONG_MS);
+    for (command, expect) in [
+        ("GET q:2", "MOVED 11377"),
+        ("SET q:2 lost", "MOVED 11377"),
+        ("EVAL redis.call('DEL','q:2') 0", "non local key"),
+        ("SET bar stays", "OK"),
+    ] {
+        let reply = text(&restored.say(command));
+        assert!(reply.contains(expect), "{command}: {reply}");
+    }
+    let reply = send(&mut nodes[1].proxy(), &step(2, 0, &["SET q:2 lost"], Then::Prepare));
+    assert!(matches!(reply, message::Response::Failed(Failure::Unavailable)), "{reply:?}");
+    let askers = [nodes[1].proxy(), nodes[1].other_node(NodeId(9))];
+    assert_eq!(askers.map(|mut it| text(&it.say("POLLUX GROUPING"))), ["", "q:*"]);
+
+    round(&nodes[1], 3, "q:*");
+    round(&nodes[1], 4, "");
+    assert_eq!(text(&restored.say("SET q:2 back")), "OK");
 }

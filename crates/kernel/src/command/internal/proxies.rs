@@ -44,7 +44,7 @@ pub(super) fn probe(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Cm
 }
 
 /// `GROUPING`: the printed grouping. An error unless this node is the master, and the grouping is final.
-pub(super) fn grouping(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
+pub(super) fn grouping(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     count(words, 0)?;
     let is_master = cx.node.sharding.as_ref().is_some_and(|it| it.standing == Standing::Master);
     if !is_master
@@ -53,7 +53,10 @@ pub(super) fn grouping(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
     {
         return Err(ErrorReply::new("TRYAGAIN the key groups may change").into());
     }
-    cx.command.reply.bulk(cx.command.keys.grouping().to_string().as_bytes());
+    cx.node.grouping_ahead.take_if(|ahead| ahead == cx.command.keys.grouping());
+    // A proxy must see that this shard needs rounds. Another replacement must learn where the keys are.
+    let ahead = cx.node.grouping_ahead().filter(|_| matches!(peer, Peer::Node(_)));
+    cx.command.reply.bulk(ahead.unwrap_or(cx.command.keys.grouping()).to_string().as_bytes());
     Ok(())
 }
 
