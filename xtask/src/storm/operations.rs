@@ -528,6 +528,17 @@ fn erase_clone(operator: &mut Operator<'_>) -> Result<()> {
     })
 }
 
+/// Fails unless each client has a success. A fault may have cut a client off since the bank opened.
+pub(super) fn close_bank(operator: &mut Operator<'_>, bank: &mut Bank) -> Result<()> {
+    let served = operator.insist(|_| {
+        let successes = bank.successes();
+        ensure!(!successes.contains(&0), "a client of the bank had no success: {successes:?}");
+        Ok(())
+    });
+    bank.close();
+    served.with_context(|| format!("the bank's last error: {:?}", bank.take_errors().last()))
+}
+
 /// Transactions over shards run during a scaling, a failover and a backup. The total must be 0 at all times, and in the backup.
 fn bank(operator: &mut Operator<'_>) -> Result<()> {
     let (storm, number) = (operator.storm, operator.counts.operations);
@@ -535,7 +546,7 @@ fn bank(operator: &mut Operator<'_>) -> Result<()> {
     shards(operator)?;
     failover(operator)?;
     let id = backup(operator)?;
-    bank.close();
+    close_bank(operator, &mut bank)?;
     let port = restore_as_new(operator, &id)?;
     for port in [port, PORT] {
         let balances = operator.insist(|_| {
@@ -561,11 +572,6 @@ fn bank(operator: &mut Operator<'_>) -> Result<()> {
     ensure!(total == Response::Integer(0), "a script over all shards has read the total {total:?}");
     let (wrong, successes) = (bank.wrong_totals(), bank.successes());
     ensure!(wrong.is_empty(), "audits have read the totals {wrong:?}");
-    ensure!(
-        !successes.contains(&0),
-        "a client of the bank had no success: {:?}",
-        bank.take_errors()
-    );
     storm.log(format_args!(
         "the bank: {successes:?} transactions, {} errors",
         bank.take_errors().len()

@@ -11,7 +11,7 @@ use testkit::cluster::list;
 use self::Run::{Here, InBoth, Towards};
 use super::{GLOBAL, Region, guest, members};
 use crate::storm::INSTANCE;
-use crate::storm::operations::{backup, failover, parameter};
+use crate::storm::operations::{backup, close_bank, failover, parameter};
 use crate::storm::operator::Operator;
 
 pub(super) struct Operation {
@@ -76,16 +76,11 @@ fn bank<'s>(region: &mut Region<'s>, partner: &mut Region<'s>) -> Result<()> {
         let mut bank = Bank::open(&name, &storm.endpoints);
         shards(operator)?;
         failover(operator)?;
-        bank.close();
+        close_bank(operator, &mut bank)?;
         let balances = operator.insist(|_| Ok(bank.balances_at(&storm.endpoints[0])?))?;
         let (wrong, successes) = (bank.wrong_totals(), bank.successes());
         ensure!(wrong.is_empty(), "audits have read the totals {wrong:?}");
         ensure!(balances.iter().sum::<i64>() == 0, "the accounts hold {balances:?}");
-        ensure!(
-            !successes.contains(&0),
-            "a client had no success: {:?}",
-            bank.take_errors().first()
-        );
         storm.log(format_args!("the bank: {successes:?} transactions"));
         Ok((bank, balances))
     })?;
