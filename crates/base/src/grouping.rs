@@ -21,20 +21,88 @@ use crate::{Slot, SlotSet};
 const PREFIXES_MAX: usize = 16;
 const PREFIX_BYTES_MAX: usize = 64;
 
+/// Prefixes whose keys share a slot.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Group {
+pub struct KeyGroup {
     /// Sorted.
     prefixes: Vec<String>,
     /// The plain slot of the first prefix.
     slot: Slot,
 }
 
+impl KeyGroup {
+    /// Leaves out each prefix that another prefix includes. `None`: there is no prefix, or a prefix is invalid.
+    pub fn of<'a>(prefixes: impl IntoIterator<Item = &'a str>) -> Option<KeyGroup> {
+        let mut prefixes = Vec::from_iter(prefixes.into_iter().map(str::to_owned));
+        prefixes.sort();
+        prefixes.dedup_by(|next, previous| next.starts_with(previous.as_str()));
+        let slot = Slot::of(prefixes.first()?.as_bytes());
+        prefixes.iter().all(|it| KeyGroups::is_prefix(it)).then_some(KeyGroup { prefixes, slot })
+    }
+
+    pub fn prefixes(&self) -> impl Iterator<Item = &str> {
+        self.prefixes.iter().map(String::as_str)
+    }
+
+    pub fn slot(&self) -> Slot {
+        self.slot
+    }
+
+    pub fn has_key(&self, key: &[u8]) -> bool {
+        self.matches(hash_tag(key))
+    }
+
+    /// Whether this group has all keys of the other group.
+    pub fn includes(&self, other: &KeyGroup) -> bool {
+        other.prefixes().all(|it| self.matches(it.as_bytes()))
+    }
+
+    /// Whether a key can be in both groups.
+    pub fn overlaps(&self, other: &KeyGroup) -> bool {
+        other.prefixes().any(|it| self.matches(it.as_bytes()))
+            || self.prefixes().any(|it| other.matches(it.as_bytes()))
+    }
+
+    #[inline]
+    fn matches(&self, hashed: &[u8]) -> bool {
+        self.prefixes.iter().any(|it| hashed.starts_with(it.as_bytes()))
+    }
+}
+
+impl fmt::Display for KeyGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}*", self.prefixes.join("*,"))
+    }
+}
+
 /// A value of the parameter `keep-together`. No key matches two prefixes.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct KeyGroups(Vec<Group>);
+pub struct KeyGroups(Vec<KeyGroup>);
 
 impl KeyGroups {
+    pub fn iter(&self) -> impl Iterator<Item = &KeyGroup> {
+        self.0.iter()
+    }
+
+    pub fn contains(&self, group: &KeyGroup) -> bool {
+        self.0.contains(group)
+    }
+
+    /// Returns `false`, and changes nothing, if the group overlaps another group or there would be too many prefixes.
+    pub fn add(&mut self, group: &KeyGroup) -> bool {
+        let prefixes = self.iter().chain([group]).flat_map(KeyGroup::prefixes).count();
+        let fits = prefixes <= PREFIXES_MAX && !self.iter().any(|it| it.overlaps(group));
+        if fits {
+            self.0.insert(self.0.partition_point(|it| it < group), group.clone());
+        }
+        fits
+    }
+
+    pub fn retain(&mut self, keeps: impl FnMut(&KeyGroup) -> bool) {
+        self.0.retain(keeps);
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -46,7 +114,8 @@ impl KeyGroups {
         (1..=PREFIX_BYTES_MAX).contains(&text.len()) && !text.contains(is_special)
     }
 
-    fn without(&self, other: &KeyGroups) -> impl Iterator<Item = &Group> {
+    /// The groups that `other` lacks.
+    pub fn without(&self, other: &KeyGroups) -> impl Iterator<Item = &KeyGroup> {
         self.0.iter().filter(|group| !other.0.contains(group))
     }
 }
@@ -73,7 +142,7 @@ impl FromStr for KeyGroups {
         for group in Vec::from_iter(text.split(',').map(str::trim)).join(",").split_whitespace() {
             let mut prefixes = group.split(',').map(parse_prefix).collect::<Result<Vec<_>, _>>()?;
             prefixes.sort();
-            groups.push(Group { slot: Slot::of(prefixes[0].as_bytes()), prefixes });
+            groups.push(KeyGroup { slot: Slot::of(prefixes[0].as_bytes()), prefixes });
         }
         groups.sort();
         let mut all: Vec<&String> = groups.iter().flat_map(|group| &group.prefixes).collect();
@@ -87,7 +156,7 @@ impl FromStr for KeyGroups {
 
 impl fmt::Display for KeyGroups {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&Vec::from_iter(self.0.iter().map(|it| it.prefixes.join("*,") + "*")).join(" "))
+        f.write_str(&Vec::from_iter(self.iter().map(KeyGroup::to_string)).join(" "))
     }
 }
 
@@ -148,9 +217,7 @@ impl Grouping {
     #[inline(never)]
     fn slot_with_groups(&self, key: &[u8]) -> Slot {
         let (plain, hashed) = (Slot::of(key), hash_tag(key));
-        let has_key =
-            |group: &&Group| group.prefixes.iter().any(|it| hashed.starts_with(it.as_bytes()));
-        let group = self.at(plain.index()).0.iter().find(has_key);
+        let group = self.at(plain.index()).0.iter().find(|group| group.matches(hashed));
         group.map_or(plain, |group| group.slot)
     }
 
@@ -176,6 +243,11 @@ impl Grouping {
     /// The first plain slot for which other groups than `wanted` are in force.
     pub fn first_difference(&self, wanted: &KeyGroups) -> Option<usize> {
         self.ranges().iter().find(|(_, groups)| groups != wanted).map(|(start, _)| *start)
+    }
+
+    /// Whether the group is in force for all plain slots.
+    pub fn has_formed(&self, group: &KeyGroup) -> bool {
+        self.ranges().iter().all(|(_, groups)| groups.contains(group))
     }
 
     /// This grouping, but with `groups` in a range of plain slots.

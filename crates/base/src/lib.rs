@@ -41,7 +41,7 @@ pub mod time;
 
 pub use durability::{Durability, InSyncSet};
 pub use endpoint::Endpoint;
-pub use grouping::{Grouping, KeyGroups};
+pub use grouping::{Grouping, KeyGroup, KeyGroups};
 pub use id::{ClusterId, Identity, Incarnation, NodeId, ProxyId, ShardId};
 pub use network::Network;
 pub use opid::{Epoch, OpId, Position};

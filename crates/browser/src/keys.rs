@@ -205,7 +205,7 @@ pub async fn unmatched_patterns(
 }
 
 /// The databases in which a master has keys.
-async fn used_databases(client: &InstanceClient) -> Result<BTreeSet<u16>, ApiError> {
+pub(crate) async fn used_databases(client: &InstanceClient) -> Result<BTreeSet<u16>, ApiError> {
     let (mut used, info) = (BTreeSet::new(), Batch::of(&[b"INFO", b"keyspace"]));
     for shard in client.shards()? {
         let reply = client

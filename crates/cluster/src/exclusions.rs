@@ -7,12 +7,12 @@
 //! without a new Raft command.
 
 use api::{Capabilities, Capability, Edition};
-use protocol::parameters::CROSS_SLOT_TRANSACTIONS;
+use protocol::parameters::{CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER};
 
 use crate::edition::model::Conversion;
 use crate::state::{Instance, Rejected, State};
 use Feature::{
-    Cache, EditionChange, Import, KeyGroups, Loading, Migration, Regions, ReplicaReads,
+    AutoGroups, Cache, EditionChange, Import, KeyGroups, Loading, Migration, Regions, ReplicaReads,
     RestoreInPlace, Scaling, Transactions, Upgrade,
 };
 use Rule::{Disables, Excludes, Refuses, Works};
@@ -23,6 +23,7 @@ pub enum Feature {
     Regions,
     Transactions,
     KeyGroups,
+    AutoGroups,
     Cache,
     ReplicaReads,
     Migration,
@@ -73,13 +74,19 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (Scaling, Works, KeyGroups, "keys move into their groups when no slots move"),
     (Scaling, Works, Transactions, "a transaction about all keys waits while slots are copied"),
     (Scaling, Works, RestoreInPlace, "the restored instance gets the size that the scaling was to reach"),
+    (Regions, Works, AutoGroups, "automatic groups dissolve before the region begins, and none forms"),
+    (Migration, Works, AutoGroups, "the groups stay as they are. A change of the parameter that would move keys is refused"),
+    (KeyGroups, Works, AutoGroups, "an automatic group gives way to a pattern that overlaps it, or that needs its place"),
+    (Scaling, Works, AutoGroups, "groups form afterwards"),
+    (Upgrade, Works, AutoGroups, "groups form after its finish"),
 ];
 
 impl Feature {
-    pub const ALL: [Feature; 12] = [
+    pub const ALL: [Feature; 13] = [
         Regions,
         Transactions,
         KeyGroups,
+        AutoGroups,
         Cache,
         ReplicaReads,
         Migration,
@@ -96,6 +103,7 @@ impl Feature {
             Regions => "a global instance",
             Transactions => "`cross-slot-transactions atomic`",
             KeyGroups => "`keep-together`",
+            AutoGroups => "`keep-together-auto`",
             Cache => "`proxy-cache-bytes`",
             ReplicaReads => "`read-replicas yes`",
             Migration => "a migration",
@@ -125,7 +133,8 @@ impl State {
         match feature {
             Regions => self.globals.contains_key(name),
             Transactions => parameter(CROSS_SLOT_TRANSACTIONS) == Some("atomic"),
-            KeyGroups => !instance.key_groups().is_empty(),
+            KeyGroups => !instance.groups_in(KEEP_TOGETHER).is_empty(),
+            AutoGroups => instance.has_auto_groups(),
             Cache => parameter("proxy-cache-bytes").is_some_and(|bytes| bytes != "0"),
             ReplicaReads => parameter("read-replicas") == Some("yes"),
             Migration => self.migrations.contains_key(name),
@@ -201,7 +210,7 @@ impl State {
                 "has key groups".to_owned(),
                 run(format!("instance set {name} --unset keep-together")),
             ),
-            Transactions | Cache | ReplicaReads => {
+            Transactions | AutoGroups | Cache | ReplicaReads => {
                 (format!("has {}", feature.name()), "Unset that first".to_owned())
             }
             Loading | RestoreInPlace => ("is being restored".to_owned(), wait),

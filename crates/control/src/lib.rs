@@ -15,6 +15,7 @@
 mod absence;
 mod adapters;
 mod alarm_watch;
+mod auto_groups;
 pub mod backup;
 mod callers;
 mod changes;

@@ -27,7 +27,9 @@ use crate::records::Records;
 use crate::regions::Regions;
 use crate::rest::{self, Services};
 use crate::takeover::{self, Departure, NewGroup};
-use crate::{alarm_watch, confirmed, rediscovery, server_programs, servers, superseded};
+use crate::{
+    alarm_watch, auto_groups, confirmed, rediscovery, server_programs, servers, superseded,
+};
 
 /// How long requests that are being answered may take after the order to stop.
 const DRAIN: Duration = Duration::from_millis(500);
@@ -50,7 +52,11 @@ pub struct Server {
 }
 
 /// Starts the controller and all other background tasks. Each task runs until it is aborted.
-fn spawn_tasks(options: &Options, services: &Services) -> Vec<JoinHandle<()>> {
+fn spawn_tasks(
+    options: &Options,
+    services: &Services,
+    browser: &Arc<Browser>,
+) -> Vec<JoinHandle<()>> {
     let controller = || Arc::clone(&services.controller);
     let (peers, metrics) = (|| services.peers.clone(), || Arc::clone(&services.metrics));
     let (cluster, consensus) = (options.cluster, &services.controller.consensus);
@@ -65,6 +71,7 @@ fn spawn_tasks(options: &Options, services: &Services) -> Vec<JoinHandle<()>> {
         tokio::spawn(metrics().run(controller(), peers())),
         tokio::spawn(Arc::clone(&services.records).run(controller(), peers())),
         tokio::spawn(alarm_watch::run(controller(), metrics(), options.probes)),
+        tokio::spawn(auto_groups::run(controller(), metrics(), Arc::clone(browser))),
         tokio::spawn(discovery::serve(for_discovery, cluster, options.sentinel.clone())),
         tokio::spawn(servers::tend(controller(), options.sentinel.addresses.clone())),
         tokio::spawn(rediscovery::run(controller(), cluster, options.secret.clone(), peers())),
@@ -103,14 +110,17 @@ async fn rejoin_after_fork(consensus: Consensus, departure: watch::Sender<Option
     departure.send_modify(|known| _ = known.get_or_insert(rejoins));
 }
 
-/// The router of the REST API, with the sign-in and the data browser that it uses.
-fn router(options: &Options, services: Services) -> Router {
-    let Options { cluster, server_id, secret, .. } = options;
+fn data_browser(options: &Options, services: &Services) -> Arc<Browser> {
     let credentials = services.signer.as_ref().map(|signer| Arc::clone(signer.credentials()));
+    let controller = Arc::clone(&services.controller);
+    Browser::new(controller, options.cluster, options.server_id, &options.secret, credentials)
+}
+
+/// The router of the REST API, with the sign-in that it uses.
+fn router(options: &Options, services: Services, browser: Arc<Browser>) -> Router {
     let (controller, records) = (Arc::clone(&services.controller), Arc::clone(&services.records));
-    let for_auth = ForAuth { controller: Arc::clone(&controller), records };
-    let auth = Auth::new(Box::new(for_auth), *cluster, secret, credentials.is_some());
-    let browser = Browser::new(controller, *cluster, *server_id, secret, credentials);
+    let for_auth = Box::new(ForAuth { controller, records });
+    let auth = Auth::new(for_auth, options.cluster, &options.secret, services.signer.is_some());
     rest::router(options, services, auth, browser)
 }
 
@@ -159,14 +169,15 @@ impl Server {
             records: Arc::clone(&records),
             regions: Arc::clone(&regions),
         };
-        let tasks = spawn_tasks(&options, &services);
+        let browser = data_browser(&options, &services);
+        let tasks = spawn_tasks(&options, &services, &browser);
         let (stop, mut stopped) = watch::channel(false);
         let until = async move {
             // A dropped sender means the same.
             drop(stopped.wait_for(|stop| *stop).await);
         };
         let listener = rest::Listener::new(listener, credentials);
-        let counted = Arc::clone(&metrics).counting(router(&options, services));
+        let counted = Arc::clone(&metrics).counting(router(&options, services, browser));
         let service = counted.into_make_service_with_connect_info::<rest::Caller>();
         let serve = axum::serve(listener, service).with_graceful_shutdown(until);
         tracing::info!(%address, server = options.server_id, "config server listens");

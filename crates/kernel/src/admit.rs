@@ -91,6 +91,9 @@ impl AdmissionContext<'_> {
         if let Err(denial) = session.check(spec, args) {
             return Admission::Deny(denial);
         }
+        if sharding.is_some() && !session.is_proxied {
+            node.note_direct_command((spec, args), session, keys.grouping());
+        }
         if let Some(sharding) = sharding
             && let Some(elsewhere) = sharding
                 .refuse(spec, args, session, keys.grouping(), self.slot)

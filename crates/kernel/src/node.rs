@@ -14,6 +14,7 @@
 
 mod caches;
 mod cuts;
+mod direct;
 mod grouping;
 mod routes;
 pub(crate) mod transactions;
@@ -81,6 +82,7 @@ pub struct Node {
     grouping_request: grouping::GroupingRequest,
     /// See [`Node::grouping_ahead`].
     pub(crate) grouping_ahead: Option<base::Grouping>,
+    direct_use: direct::DirectUse,
     /// Settings are those of an instance, and change in its config servers. `None`: they are this node's own.
     pub(crate) instance: Option<Box<InstanceSettings>>,
     pub scripts: Scripts,
@@ -121,6 +123,7 @@ impl Node {
             participant: transactions::Participant::default(),
             grouping_request: grouping::GroupingRequest::default(),
             grouping_ahead: None,
+            direct_use: direct::DirectUse::default(),
             instance: None,
             scripts: Scripts::default(),
             departure: Departure::default(),

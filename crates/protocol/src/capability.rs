@@ -78,6 +78,8 @@ capabilities! {
     Transactions = "transactions", [Agent, Node, Proxy];
     /// The parameters `proxy-order` and `proxy-disconnect-on-failure`.
     ProxyOrder = "proxy-order", [Agent, Node, Proxy];
+    /// The value `data-first` of `proxy-order`.
+    DataFirstOrder = "data-first-order", [Agent, Node, Proxy];
     /// The parameter `proxy-cache-bytes`, and masters that wait for the caches of proxies.
     ProxyCache = "proxy-cache", [Agent, Node, Proxy];
     /// An address that moves between the hosts of an instance's proxies.
@@ -86,6 +88,8 @@ capabilities! {
     ProxyHandover = "proxy-handover", [Agent, Node, Proxy];
     /// The parameter `keep-together`, and its effect in the log.
     KeyGroups = "key-groups", [Agent, Node, Proxy];
+    /// The parameters `keep-together-auto` and `keep-together-found`, and nodes that report their direct clients.
+    AutoGroups = "auto-groups", [Agent, Node, Proxy];
     /// Atomic transactions in a global instance: a master stamps their writes at the commit.
     GlobalTransactions = "global-transactions", [Agent, Node];
     /// The Raft commands for a config server with a new address, and for a machine that claims the name of a host.

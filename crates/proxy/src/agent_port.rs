@@ -295,6 +295,7 @@ impl AgentPort {
         ProxyState {
             listens: report.listens,
             clients: self.hub.clients.load(Ordering::Relaxed),
+            order_waits: Some(self.hub.order_waits.load(Ordering::Relaxed)).filter(|it| *it > 0),
             routes: view.routes.version,
             settings: view.settings.version,
             access: Some(view.access.version()),
@@ -305,7 +306,7 @@ impl AgentPort {
             grouping: view.health.grouping.as_ref().map(ToString::to_string),
             other_groupings: view.health.other_groupings.iter().map(ToString::to_string).collect(),
             regroup_error: view.regroup_error().cloned(),
-            spread_queues: self.hub.spread_queues().0.clone(),
+            spread_queues: self.hub.spread_queues().report(),
         }
     }
 }

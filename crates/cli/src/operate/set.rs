@@ -9,7 +9,9 @@ use api::client::Client;
 use api::progress::Progress;
 use api::{ApiError, ChangeInstance, Edition, ErrorCode, InstanceStatus, ShardStatus};
 use base::Durability;
-use protocol::parameters::{KEEP_TOGETHER, REDIS_VERSION, is_without_effect};
+use protocol::parameters::{
+    KEEP_TOGETHER, KEEP_TOGETHER_AUTO, REDIS_VERSION, is_without_effect, known_name,
+};
 
 use super::connection::{connect, unreachable};
 use super::{access, settings, watch};
@@ -55,7 +57,7 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
             .set
             .keys()
             .chain(&request.unset)
-            .any(|name| name.eq_ignore_ascii_case(KEEP_TOGETHER))
+            .any(|name| matches!(known_name(name), Some(KEEP_TOGETHER | KEEP_TOGETHER_AUTO)))
         {
             wait_for_key_groups(&client, &args.name).await?;
         }

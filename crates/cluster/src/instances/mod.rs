@@ -1,6 +1,7 @@
 //! Instances: their creation, settings and specifications.
 
 pub mod advice;
+pub mod auto_groups;
 pub mod fit;
 pub mod key_groups;
 pub mod model;

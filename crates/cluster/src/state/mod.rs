@@ -37,8 +37,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
 use api::{Cause, Edition, Event, ProcessId, ReportNumber, Seed, Source, Spec, Trust};
-use base::{Durability, Epoch, InSyncSet, Incarnation, NodeId, ProxyId, ShardId, Slot, SlotSet};
+use base::{
+    Durability, Epoch, InSyncSet, Incarnation, KeyGroups, NodeId, ProxyId, ShardId, Slot, SlotSet,
+};
 pub use command::{AdministrationChange, Applied, Command, Proposal, Rejected};
+use protocol::parameters::{KEEP_TOGETHER, KEEP_TOGETHER_AUTO, KEEP_TOGETHER_FOUND};
 use serde::{Deserialize, Serialize};
 
 use crate::access::model::AccessState;
@@ -561,11 +564,22 @@ impl State {
 }
 
 impl Instance {
-    /// The value of `keep-together`.
-    pub fn key_groups(&self) -> base::KeyGroups {
-        self.params
-            .get(protocol::parameters::KEEP_TOGETHER)
-            .and_then(|text| text.parse().ok())
-            .unwrap_or_default()
+    /// The groups that should be in force: those of `keep-together`, and the automatic groups that fit beside them.
+    pub fn key_groups(&self) -> KeyGroups {
+        let mut groups = self.groups_in(KEEP_TOGETHER);
+        if self.has_auto_groups() {
+            for group in self.groups_in(KEEP_TOGETHER_FOUND).iter() {
+                groups.add(group);
+            }
+        }
+        groups
+    }
+
+    pub(crate) fn groups_in(&self, parameter: &str) -> KeyGroups {
+        self.params.get(parameter).and_then(|text| text.parse().ok()).unwrap_or_default()
+    }
+
+    pub(crate) fn has_auto_groups(&self) -> bool {
+        self.params.get(KEEP_TOGETHER_AUTO).is_some_and(|it| it.eq_ignore_ascii_case("yes"))
     }
 }

@@ -50,6 +50,15 @@ fn begin(state: &mut State, feature: Feature) -> Result<(), String> {
     let command = match feature {
         Feature::Transactions => set("cross-slot-transactions", "atomic"),
         Feature::KeyGroups => set("keep-together", "q:*"),
+        Feature::AutoGroups => {
+            let (found, mut command) = ("q:a:* r:*".to_owned(), set("keep-together-auto", "yes"));
+            if let Command::ChangeSettings { params, .. } = &mut command
+                && !state.uses(instance, Feature::Migration)
+            {
+                params.insert("keep-together-found".into(), Some(found));
+            }
+            command
+        }
         Feature::Cache => set("proxy-cache-bytes", "1000"),
         Feature::ReplicaReads => set("read-replicas", "yes"),
         Feature::Regions => {
@@ -133,6 +142,20 @@ fn a_setting_that_disables_another_setting_says_so() {
     assert!(check(Feature::Cache, "read-replicas", "yes").starts_with(warning));
     assert!(check(Feature::ReplicaReads, "proxy-cache-bytes", "9").starts_with(warning));
     assert_eq!(check(Feature::Cache, "read-replicas", "no"), "");
+}
+
+#[test]
+fn automatic_groups_give_way_to_the_users_groups_and_stay_during_a_migration() {
+    let mut state = instance_with(Feature::AutoGroups);
+    for (feature, expected) in [(Feature::Cache, "q:a:* r:*"), (Feature::KeyGroups, "q:* r:*")] {
+        begin(&mut state, feature).unwrap();
+        let instance = &state.instances["shop"];
+        for params in [state.params_of_nodes(instance), state.params_of_proxies(instance)] {
+            assert_eq!(params["keep-together"], expected);
+        }
+    }
+    begin(&mut state, Feature::Migration).unwrap();
+    assert!(state.check_settings("shop", &[("keep-together-auto".into(), None)].into()).is_err());
 }
 
 #[test]

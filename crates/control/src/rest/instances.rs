@@ -21,7 +21,9 @@ use cluster::operations::model::Operation;
 use cluster::state::Command;
 use cluster::status::status;
 use cluster::zones::model::ZoneChange;
-use protocol::parameters::{CROSS_SLOT_TRANSACTIONS, PARAMETERS, REDIS_VERSION};
+use protocol::parameters::{
+    CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER_AUTO, PARAMETERS, REDIS_VERSION,
+};
 use serde::Deserialize;
 
 use super::app::App;
@@ -94,6 +96,10 @@ pub(super) async fn creation(
         .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
     params.iter().try_for_each(|(name, value)| changing::check_known(app, name, value))?;
     // During an upgrade, a new instance is like the existing instances.
+    let order = protocol::parameters::PROXY_ORDER;
+    if changing::check_known(app, order, "data-first").is_ok() {
+        params.entry(order.into()).or_insert_with(|| "data-first".into());
+    }
     let default = RedisVersion::DEFAULT.release();
     if changing::check_known(app, REDIS_VERSION, &default).is_ok() {
         let version = RedisVersion::parse(params.entry(REDIS_VERSION.into()).or_insert(default));
@@ -101,8 +107,10 @@ pub(super) async fn creation(
             params.entry(row.name.into()).or_insert_with(|| row.default_in(version).into());
         }
     }
-    if changing::check_known(app, CROSS_SLOT_TRANSACTIONS, "atomic").is_ok() {
-        params.entry(CROSS_SLOT_TRANSACTIONS.into()).or_insert_with(|| "atomic".into());
+    for (name, value) in [(CROSS_SLOT_TRANSACTIONS, "atomic"), (KEEP_TOGETHER_AUTO, "yes")] {
+        if changing::check_known(app, name, value).is_ok() {
+            params.entry(name.into()).or_insert_with(|| value.into());
+        }
     }
     specs::check_params(limits.as_ref(), params.iter().map(|(name, value)| (&**name, value)))?;
     check_vip(app, &request.bind)?;

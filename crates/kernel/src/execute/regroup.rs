@@ -47,16 +47,22 @@ impl ExecutionContext<'_> {
             }
             Regroup::Export(groups, range) => {
                 let next = self.keys.grouping().with(range, groups);
-                Ok(encode(
-                    &self
-                        .keys
-                        .export_regrouped(&next, |slot| Some(routes.shard_of(slot)?.shard))?,
-                ))
+                let dumps =
+                    self.keys.export_regrouped(&next, |slot| Some(routes.shard_of(slot)?.shard))?;
+                if let Some(round) = &mut self.node.participant.round {
+                    round.freed_bytes = dumps.iter().map(|(_, dump)| dump.len() as i64).sum();
+                }
+                Ok(encode(&dumps))
             }
             Regroup::Import(dump) => {
                 // A cache evicts when the keys are unlocked.
                 let evicts = self.node.env.config.settings().maxmemory_policy != Policy::NoEviction;
-                if self.node.is_full && !evicts || self.keys.is_disk_scarce() {
+                // A shard that a group has filled must take back its own part of that group.
+                let grows = self.node.participant.round.as_mut().is_none_or(|round| {
+                    round.freed_bytes -= dump.len() as i64;
+                    round.freed_bytes < 0
+                });
+                if self.node.is_full && grows && !evicts || self.keys.is_disk_scarce() {
                     return Err(Failure::Refused(NO_ROOM.to_owned()));
                 }
                 let ahead = self.node.grouping_ahead();

@@ -163,6 +163,7 @@ impl Replication {
             usage: (phase == NodePhase::Ready).then(|| usage(node, keys)),
             // The agent measures the process.
             memory_bytes: 0,
+            direct_clients: node.direct_clients(),
             takes_settings: true,
             capabilities: Capabilities::ALL,
             wish: node.wish(),

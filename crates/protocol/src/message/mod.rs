@@ -13,8 +13,8 @@ mod top_keys;
 
 pub use moves::{MoveOrder, MoveState, MoveTask};
 pub use node::{
-    DISK_WELL_AGAIN_MS, DiskRoom, DiskState, FullSync, LinkState, NodePhase, NodeRole, NodeState,
-    Removal, ReplicaState, ScrubState, SyncState, Usage,
+    DISK_WELL_AGAIN_MS, DirectClients, DiskRoom, DiskState, FullSync, LinkState, NodePhase,
+    NodeRole, NodeState, Removal, ReplicaState, ScrubState, SyncState, Usage,
 };
 pub use proxy::{ProxyOrder, ProxyState};
 pub use reservation::{KeyFilter, Reservation};

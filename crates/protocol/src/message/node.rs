@@ -153,6 +153,9 @@ pub struct NodeState {
     /// `None`: its data is not loaded, or it is older than 0.3.0.
     #[serde(default)]
     pub usage: Option<Usage>,
+    /// `None`: no client has bypassed the proxies lately, or the node is older than 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub direct_clients: Option<DirectClients>,
     /// It takes `POLLUX SETTINGS`.
     #[serde(default)]
     pub takes_settings: bool,
@@ -165,6 +168,18 @@ pub struct NodeState {
     /// What keeps the node from doing as ordered, in words for a person.
     #[serde(default)]
     pub error: Option<String>,
+}
+
+/// What cluster-aware clients have met at a node in the last ten minutes.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum DirectClients {
+    /// A client has used keys, or has read the slot map.
+    Served,
+    /// A client was redirected only because of a key group.
+    Redirected,
 }
 
 impl NodeState {
@@ -223,6 +238,7 @@ impl NodeState {
             global: None,
             global_order: None,
             removals: Vec::new(),
+            direct_clients: None,
             memory_bytes: 0,
             usage: None,
             takes_settings: false,

@@ -35,6 +35,9 @@ pub struct ProxyState {
     pub listens: Option<SocketAddr>,
     #[serde(default)]
     pub clients: u64,
+    /// How often a pipeline has stopped for a round trip that `proxy-order data-first` would save.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order_waits: Option<u64>,
     /// The version of the routes that the proxy has applied; 0: none.
     #[serde(default)]
     pub routes: u64,
@@ -64,7 +67,8 @@ pub struct ProxyState {
     /// Why the masters refuse to put `keep-together` in force.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub regroup_error: Option<String>,
-    /// The number of transactions over several shards on queues, by the common prefix of their keys.
+    /// The number of transactions and blocking pops over several shards on queues, by the prefixes of their keys.
+    /// Commas join the prefixes of one request.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub spread_queues: BTreeMap<String, u64>,
 }

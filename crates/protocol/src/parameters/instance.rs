@@ -1,6 +1,6 @@
 //! Which parameters an instance can have, and which of them can change while its nodes run.
 
-use super::{Change, Kind, find};
+use super::{Change, KEEP_TOGETHER_FOUND, Kind, find};
 
 /// Parameters that the cluster sets for its nodes, each with advice on how to change the setting. A new instance accepts them, so that
 /// files made for Redis work.
@@ -42,6 +42,9 @@ pub fn check_change(name: &str) -> Result<(), String> {
     match row.change {
         // Unsetting `aclfile` is allowed: the instance then takes over the users in the file.
         _ if name == "aclfile" => Ok(()),
+        _ if name == KEEP_TOGETHER_FOUND => {
+            Err("only the config servers change it; `keep-together-auto no` empties it".to_owned())
+        }
         Change::AtStart => Err("it can be set only when an instance is created".to_owned()),
         Change::Always | Change::Protected | Change::Fixed | Change::Pinned => Ok(()),
     }

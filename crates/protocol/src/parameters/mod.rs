@@ -19,10 +19,16 @@ pub use values::Values;
 
 /// The parameter that sets the version in INFO and HELLO.
 pub const REDIS_VERSION: &str = "redis-version";
+/// The parameter that says which commands wait for the earlier commands of their connection.
+pub const PROXY_ORDER: &str = "proxy-order";
 /// The parameter that says how a proxy runs a transaction with keys in several slots.
 pub const CROSS_SLOT_TRANSACTIONS: &str = "cross-slot-transactions";
 /// The parameter with the [`base::KeyGroups`] that an instance should have.
 pub const KEEP_TOGETHER: &str = "keep-together";
+/// The parameter that lets the config servers form key groups.
+pub const KEEP_TOGETHER_AUTO: &str = "keep-together-auto";
+/// The parameter in which the config servers store those groups.
+pub const KEEP_TOGETHER_FOUND: &str = "keep-together-found";
 
 /// The row of a parameter in [`PARAMETERS`], by name or alias, in any case.
 pub fn index_of(name: &[u8]) -> Option<usize> {
@@ -50,6 +56,9 @@ pub fn capability_of(name: &str, value: &str) -> Option<crate::Capability> {
             return Some(crate::Capability::Transactions);
         }
         "maxmemory-policy" => value.to_ascii_lowercase().ends_with("-lrm"),
+        PROXY_ORDER if value.eq_ignore_ascii_case("data-first") => {
+            return Some(crate::Capability::DataFirstOrder);
+        }
         "notify-keyspace-events" => value.contains(['a', 'c', 'o', 'I', 'S', 'T', 'V']),
         _ => false,
     };

@@ -17,6 +17,7 @@ use super::forward;
 use crate::link::{Link, LinkId, Purpose};
 use crate::pending::gathers::Plan;
 use crate::pending::rounds::{Rounds, seconds};
+use crate::queues::QueueUse;
 use crate::relay::Relay;
 use crate::request::{CROSS_SLOT, Request, may_wait, parse_commands};
 use crate::routing::dispatch::Keys;
@@ -64,6 +65,9 @@ pub(super) fn block(
     };
     match (rounds, place) {
         (Some(rounds), _) if keys == Keys::Scattered => {
+            if let Some(prefix) = QueueUse::of_command(spec, &request.args).prefix() {
+                relay.env.hub.spread_queues().count(prefix);
+            }
             relay.send_in_rounds(Some(token), profile, due, rounds);
         }
         (_, Some(place)) => relay.send_dedicated(token, profile, place, due, request.bytes),

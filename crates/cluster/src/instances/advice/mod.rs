@@ -1,5 +1,6 @@
 //! Suggests settings for an instance from its measurements. Pure. `docs/monitoring.md` lists the rules.
 
+mod order;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -11,6 +12,7 @@ use api::{Edition, Suggestion};
 use base::size::for_redis;
 use base::text::size;
 use base::{Durability, KeyGroups};
+pub use order::order_waits;
 use protocol::parameters::Values;
 pub use usage::{OF_INSTANCE, OF_MASTERS, Usage};
 
@@ -45,6 +47,8 @@ pub struct Profile {
     pub edition: Edition,
     pub durability: Durability,
     pub shards: usize,
+    /// See [`order_waits`].
+    pub order_waits: u64,
     pub has_replicas: bool,
     /// A specification bounds memory, clients and shards.
     pub has_spec: bool,
@@ -73,6 +77,7 @@ impl Profile {
             ("queue", self.queues()),
             ("shards", self.load()),
             ("fragmentation", self.fragmentation()),
+            ("order", self.order()),
             ("durability", self.protection()),
         ];
         let encodings =
@@ -108,23 +113,30 @@ impl Profile {
     }
 
     fn queues(&self) -> Finding {
+        use protocol::parameters::{KEEP_TOGETHER_AUTO, KEEP_TOGETHER_FOUND};
         let (mut groups, mut patterns, mut total) = (self.params.key_groups(), Vec::new(), 0_u64);
-        for (prefix, count) in
+        let found: KeyGroups = self.params.text(KEEP_TOGETHER_FOUND).parse().ok()?;
+        for (prefixes, count) in
             self.spread_queues.iter().filter(|(_, count)| **count >= SPREAD_COUNT_MIN)
         {
-            // Parsing fails if a group has the prefix already.
-            if let Ok(more) = format!("{groups} {prefix}*").parse::<KeyGroups>() {
-                (groups, total) = (more, total.saturating_add(*count));
-                patterns.push(format!("{prefix}*"));
+            if let Some(group) = base::KeyGroup::of(prefixes.split(','))
+                && !found.iter().any(|it| it.includes(&group))
+                && groups.add(&group)
+            {
+                total = total.saturating_add(*count);
+                patterns.push(group.to_string());
             }
         }
         (total > 0 && self.shards > 1 && !self.is_global).then(|| {
             let reason = format!(
-                "Since the proxies started, {total} transactions and scripts on {} have needed several shards. \
+                "Since the proxies started, {total} transactions, scripts and blocking pops on {} have needed several shards. \
                  Within one shard they take a fraction of the time. That shard must hold all keys of a pattern.",
                 patterns.join(" and ")
             );
-            (reason, self.set(format!("keep-together='{groups}'")))
+            match self.own_params.contains(KEEP_TOGETHER_AUTO) {
+                true => (reason, self.set(format!("keep-together='{groups}'"))),
+                false => (reason, self.set(format!("{KEEP_TOGETHER_AUTO}=yes"))),
+            }
         })
     }
 

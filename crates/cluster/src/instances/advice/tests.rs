@@ -31,6 +31,7 @@ fn profile(words: &str) -> Profile {
         edition: if shards > 1 { Edition::Cluster } else { Edition::Standard },
         durability: Durability::Async,
         shards,
+        order_waits: if words.contains("waits") { 1000 } else { 999 },
         has_replicas: !words.contains("alone"),
         is_global: words.contains("global"),
         has_spec: words.contains("spec"),
@@ -49,15 +50,16 @@ fn commands(profile: &Profile) -> String {
 
 #[test]
 fn busy_spread_queues_join_the_existing_groups() {
-    for (groups, shards, expected) in [
-        ("", 3, "keep-together='bull:*'"),
-        ("a*", 3, "keep-together='a* bull:*'"),
-        ("b*", 3, ""),
+    for (params, shards, expected) in [
+        ("", 3, "keep-together-auto=yes"),
+        ("keep-together-auto=no", 3, "keep-together='bull:*'"),
+        ("keep-together-auto=no keep-together=a*", 3, "keep-together='a* bull:*'"),
+        ("keep-together-auto=yes keep-together-found=b*", 3, ""),
+        ("keep-together=b*", 3, ""),
         ("", 1, ""),
     ] {
         let spread_queues = [("bull:".into(), 1000), ("rq:".into(), 999)].into();
-        let profile =
-            Profile { shards, spread_queues, ..profile(&format!("keep-together={groups}")) };
+        let profile = Profile { shards, spread_queues, ..profile(params) };
         assert_eq!(commands(&profile), expected);
     }
 }
@@ -83,6 +85,8 @@ fn measurements_lead_to_commands() {
         ("clients:9000 clients_limit:1e4 commands_read:40", "maxclients=20000"),
         ("clients:9000 clients_limit:1e4 timeout=60", "maxclients=20000"),
         ("clients:7000 clients_limit:1e4", ""),
+        ("waits", "proxy-order=data-first"),
+        ("waits proxy-order=full", ""),
         ("executor_busy_us:6e5", ""),
         ("executor_busy_us:8e5", "--edition cluster"),
         ("executor_busy_us:8e5 executor_busy_us:8e5", "pollux instance scale shop --shards 4"),

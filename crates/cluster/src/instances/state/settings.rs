@@ -33,6 +33,11 @@ impl State {
         }
         let mut changed = instance.clone();
         renew(&mut changed.params, params);
+        // Automatic groups move keys, too.
+        if self.uses(instance, Feature::Migration) && changed.key_groups() != instance.key_groups()
+        {
+            self.check_may_begin(instance, Feature::KeyGroups)?;
+        }
         let (known, mut warnings) =
             (self.disabled_features(instance), self.disabled_features(&changed));
         warnings.retain(|warning| !known.contains(warning));

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use api::{Edition, EventKind, Spec};
 use base::number::parse_memory;
 use base::{Slot, UnixMs};
-use protocol::parameters::CROSS_SLOT_TRANSACTIONS;
+use protocol::parameters::{CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER, KEEP_TOGETHER_FOUND};
 
 use crate::instances::model::{Limits, SpecChange};
 use crate::state::{Command, Instance, Rejected, State};
@@ -92,6 +92,9 @@ impl State {
         let mut params = instance.params.clone();
         if self.suspends_transactions(instance, self.capabilities.common) {
             params.remove(CROSS_SLOT_TRANSACTIONS);
+        }
+        if params.contains_key(KEEP_TOGETHER_FOUND) {
+            params.insert(KEEP_TOGETHER.to_owned(), instance.key_groups().to_string());
         }
         params
     }

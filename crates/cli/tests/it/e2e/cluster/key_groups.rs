@@ -85,14 +85,17 @@ fn count_in_order(mut client: Client, keys: Vec<String>) -> Sequel {
 
 #[test]
 fn a_queue_moves_into_one_shard_and_back_while_clients_use_it() {
-    let site = running(POLLUX, &["--shards", "3", "--proxies", "2", "--replicas", "0"]);
+    let site = running(
+        POLLUX,
+        &["--shards", "3", "--proxies", "2", "--replicas", "0", "--set", "keep-together-auto=no"],
+    );
     let instance = Instance::ready(&site, "default");
     let (before, mut client) = (fill(&instance), instance.client());
     let home = home(&instance);
     let [list, stream, watched] =
         ["email:l", "email:s", "email:w"].map(|it| instance.key((home + 1) % 3, it));
 
-    let pair = instance.keys("email:pair");
+    let pair = instance.keys("email");
     client.say(&format!("RPUSH {} job", pair[0]));
     for at in 0..1000 {
         assert_eq!(
@@ -196,4 +199,66 @@ fn key_groups_survive_a_failover_scaling_a_restart_and_restores() {
     check(&site, "default", "a restart");
     site.run_line("instance clone default copy");
     check(&site, "copy", "a clone");
+}
+
+/// Moves a job between two shards until the queue is in one shard.
+fn work_until_grouped(instance: &Instance<'_>) {
+    let (pair, mut client) = (instance.keys("email"), instance.client());
+    client.say(&format!("RPUSH {} job", pair[0]));
+    until("the group", || {
+        for at in 0..20 {
+            let line = format!("RPOPLPUSH {} {}", pair[at % 2], pair[1 - at % 2]);
+            assert_eq!(client.say(&line), text("job"));
+        }
+        strings(&client.say("CONFIG GET keep-together-found"))[1] == "email:*"
+    });
+    instance.wait("the end of the change", |status| status["regrouping"].is_null());
+    assert_eq!(shards_with_queue(instance), 1);
+}
+
+#[test]
+fn journey_of_a_group_that_forms_by_itself_and_gives_way() {
+    let site = running(POLLUX, &["--shards", "3", "--proxies", "2", "--replicas", "0"]);
+    let instance = Instance::ready(&site, "default");
+    let before = fill(&instance);
+    let check_dissolved = |why: &str| {
+        until(why, || site.run_line("events").contains(why));
+        instance.wait("the end of the change", |status| status["regrouping"].is_null());
+        assert_eq!(shards_with_queue(&instance), 3, "{why}");
+        assert!(contents(&instance) == before, "{why}");
+    };
+
+    work_until_grouped(&instance);
+    let undo = "instance set default keep-together-auto=no";
+    assert!(site.run_line("events").contains(undo));
+    site.run_line(undo);
+    check_dissolved("keep-together-auto is off");
+    site.run_line("instance set default keep-together-auto=yes");
+
+    work_until_grouped(&instance);
+    site.run_line("global create jobs --instance default");
+    check_dissolved("plain slots");
+    site.run_line("global leave jobs");
+
+    work_until_grouped(&instance);
+    let other = (home(&instance) + 1) % 3;
+    let mut direct = Client::connect(&instance.masters()[other]).unwrap();
+    let reply = direct.say(&format!("GET {}", instance.key(other, "email:x")));
+    assert!(matches!(reply, Response::Error(_)), "{reply:?}");
+    check_dissolved("a cluster-aware client");
+}
+
+#[test]
+fn journey_of_a_group_that_dissolves_after_it_has_filled_its_shard() {
+    let site = running(POLLUX, &["--shards", "3", "--proxies", "1", "--replicas", "0"]);
+    let instance = Instance::ready(&site, "default");
+    // The first rounds are about the slots of the first shard, and so free nothing there.
+    let (prefix, mut client) = (instance.key(0, "queue"), instance.client());
+    site.run_line(&format!("instance set default keep-together={prefix}*"));
+    for number in 0..200 {
+        assert_eq!(client.say(&format!("SETRANGE {prefix}:{number} 99999 x")), Integer(100_000));
+    }
+    site.run_line("instance set default maxmemory=18mb");
+    site.run_line("instance set default --unset keep-together");
+    assert_eq!(client.say(&format!("SET {prefix} 1")), ok());
 }

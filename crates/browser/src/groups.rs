@@ -1,0 +1,113 @@
+//! Estimates the sizes of key groups from samples, for `keep-together-auto`.
+//!
+//! A group that has formed is a slot, whose keys a node can count. The keys of any other group are spread evenly over all
+//! slots, so the first keys of a scan are a sample.
+
+use api::ApiError;
+use base::{Grouping, KeyGroup};
+use cluster::instances::auto_groups::GroupSizes;
+use wire::resp::response::Response;
+
+use crate::client::{InstanceClient, SendOptions};
+use crate::keys::{Walk, used_databases};
+use crate::link::Batch;
+use crate::reply::number;
+use crate::target::{Access, Selector};
+
+/// In each database: the keys that are scanned, and the keys of a group that are measured.
+const SCANNED_KEYS_MAX: u64 = 5000;
+const SAMPLE_KEYS: usize = 64;
+
+/// A number of keys, and the sizes of some of them.
+type Sample = (u64, Vec<u64>);
+
+/// `groups` may overlap. A group then also has the keys of the formed groups that it includes.
+pub async fn measure_groups(
+    client: &InstanceClient,
+    grouping: &Grouping,
+    groups: &[KeyGroup],
+) -> Result<GroupSizes, ApiError> {
+    let (formed, spread): (Vec<_>, Vec<_>) = groups.iter().partition(|it| grouping.has_formed(it));
+    let mut sizes = GroupSizes::new();
+    for db in used_databases(client).await? {
+        let mut samples = Vec::new();
+        for group in &formed {
+            samples.push(sample_slot(client, db, group).await?);
+        }
+        if !spread.is_empty() {
+            let grouped_keys = samples.iter().map(|(keys, _)| keys).sum();
+            let others = client.total(db).await.saturating_sub(grouped_keys);
+            samples.extend(sample_scan(client, (db, others), &formed, &spread).await?);
+        }
+        for (part, (keys, sample)) in formed.iter().chain(&spread).zip(samples) {
+            for group in groups.iter().filter(|it| it.includes(part)) {
+                sizes.entry(group.clone()).or_default().add_sampled(keys, sample.clone());
+            }
+        }
+    }
+    Ok(sizes)
+}
+
+async fn sample_slot(
+    client: &InstanceClient,
+    db: u16,
+    group: &KeyGroup,
+) -> Result<Sample, ApiError> {
+    let (selector, slot) = (Selector::Slot(group.slot()), group.slot().index().to_string());
+    let mut batch = Batch::of(&[b"CLUSTER", b"COUNTKEYSINSLOT", slot.as_bytes()]);
+    batch.add(&[b"CLUSTER", b"GETKEYSINSLOT", slot.as_bytes(), SAMPLE_KEYS.to_string().as_bytes()]);
+    let replies = client.send(selector, SendOptions::new(db, Access::Read), &batch).await?.replies;
+    let [count, Response::Array(listed)] = replies.as_slice() else { return Ok(Sample::default()) };
+    // A list often has the name of its prefix, as `celery` has, and a sample would miss that list among the jobs.
+    let named = group.prefixes().map(str::as_bytes);
+    let mut keys = Vec::from_iter(listed.iter().filter_map(Response::as_bytes).chain(named));
+    keys.sort_unstable();
+    keys.dedup();
+    Ok((number(count), key_sizes(client, (selector, db), keys).await?))
+}
+
+/// One sample for each `spread` group. `total`: the keys of the database outside of the `formed` groups.
+async fn sample_scan(
+    client: &InstanceClient,
+    (db, total): (u16, u64),
+    formed: &[&KeyGroup],
+    spread: &[&KeyGroup],
+) -> Result<Vec<Sample>, ApiError> {
+    let (mut walk, mut seen) = (Walk::new(db, b"", "", 0), 0);
+    let mut samples = vec![Sample::default(); spread.len()];
+    while walk.scanned < SCANNED_KEYS_MAX
+        && let Some(mut found) = walk.step(client, usize::MAX).await?
+    {
+        found.keys.retain(|key| !formed.iter().any(|it| it.has_key(key)));
+        seen += found.keys.len() as u64;
+        for (group, (count, sizes)) in spread.iter().zip(&mut samples) {
+            let mut keys = Vec::from_iter(found.keys.iter().map(Vec::as_slice));
+            keys.retain(|key| group.has_key(key));
+            *count += keys.len() as u64;
+            keys.truncate(SAMPLE_KEYS.saturating_sub(sizes.len()));
+            sizes.extend(key_sizes(client, (found.selector, db), keys).await?);
+        }
+    }
+    if !walk.has_passed(None) {
+        samples.iter_mut().for_each(|(count, _)| *count = *count * total.max(seen) / seen.max(1));
+    }
+    Ok(samples)
+}
+
+/// Leaves out the keys that do not exist.
+async fn key_sizes(
+    client: &InstanceClient,
+    (selector, db): (Selector, u16),
+    keys: Vec<&[u8]>,
+) -> Result<Vec<u64>, ApiError> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    // A key may have moved. If its redirection were the first reply, the whole batch would be sent again.
+    let mut batch = Batch::of(&[b"PING"]);
+    for key in keys {
+        batch.add(&[b"MEMORY", b"USAGE", key]);
+    }
+    let replies = client.send(selector, SendOptions::new(db, Access::Read), &batch).await?.replies;
+    Ok(replies.iter().map(number).filter(|bytes| *bytes > 0).collect())
+}
