@@ -29,8 +29,10 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
-    let site =
-        running(&options.bin.path(root)?.to_string_lossy(), &["--shards", "3", "--proxies", "1"]);
+    let site = running(
+        &options.bin.path(root)?.to_string_lossy(),
+        &["--shards", "3", "--proxies", "1", "--set", "keep-together-auto=no"],
+    );
     let instance = Instance::ready(&site, "default");
     let (mut client, pids) =
         (instance.client(), [site.pids_of("node"), instance.proxies()].concat());

@@ -10,6 +10,7 @@
 //!
 //! The seed chooses operations and faults. How they interleave is up to the machine, so a seed does not repeat a run exactly.
 
+mod auto_groups;
 mod config_servers;
 mod faults;
 mod hosts;

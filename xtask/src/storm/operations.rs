@@ -15,7 +15,8 @@ use super::interruptions::{self, Interruption};
 use super::ledger::Window;
 use super::operator::Operator;
 use super::{
-    INSTANCE, PORT, hosts, import, instance, locked, lost_zone, migration, upgrade, values,
+    INSTANCE, PORT, auto_groups, hosts, import, instance, locked, lost_zone, migration, upgrade,
+    values,
 };
 
 pub(super) struct Operation {
@@ -45,6 +46,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
         what: "keys are kept together, or spread again",
         weight: 4,
         run: groups,
+    },
+    Operation {
+        name: "auto-groups",
+        what: "a group forms by itself and dissolves, under the bank",
+        weight: 3,
+        run: |one| auto_groups::run(one, RESTORED_PORTS[0]),
     },
     Operation { name: "backup", what: "a backup", weight: 2, run: |one| backup(one).map(drop) },
     Operation { name: "restore", what: "a backup becomes a new instance", weight: 3, run: restore },
@@ -288,7 +295,7 @@ pub(super) fn parameter(operator: &mut Operator<'_>) -> Result<()> {
 
 /// The order stays for the next operations. Transactions become atomic again, because the bank needs that.
 fn proxy_mode(operator: &mut Operator<'_>) -> Result<()> {
-    let order = *operator.random.pick(&["wakeups", "full", "shard"]);
+    let order = *operator.random.pick(&["data-first", "wakeups", "full", "shard"]);
     let [mode, disconnects] = [(); 2].map(|()| *operator.random.pick(&["no", "yes"]));
     operator.command(&format!(
         "instance set {INSTANCE} proxy-order={order} cross-slot-transactions={mode} proxy-disconnect-on-failure={disconnects}"
