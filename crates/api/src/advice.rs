@@ -15,7 +15,7 @@ pub struct Advice {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Suggestion {
-    /// `memory`, `eviction`, `fragmentation`, `clients`, `durability`, `shards`, `queue` or `encoding`.
+    /// `memory`, `eviction`, `fragmentation`, `clients`, `durability`, `shards`, `queue`, `order` or `encoding`.
     pub topic: String,
     /// The measurement, and the effect and the price of the change.
     pub reason: String,

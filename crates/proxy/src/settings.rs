@@ -86,6 +86,7 @@ pub(crate) struct OutputLimit {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Order {
     Shard,
+    DataFirst,
     Wakeups,
     Full,
 }
@@ -184,6 +185,7 @@ impl Settings {
             lua_offers_deprecated: values.is_on("lua-enable-deprecated-api"),
             order: match values.text("proxy-order") {
                 "shard" => Order::Shard,
+                "data-first" => Order::DataFirst,
                 "full" => Order::Full,
                 _ => Order::Wakeups,
             },

@@ -47,6 +47,9 @@ pub(super) async fn advise(
         edition: instance.edition,
         durability: instance.durability,
         shards: instance.shards.len(),
+        order_waits: app.controller.with(|state, observed, _| {
+            cluster::instances::advice::order_waits(state, observed, &name)
+        })?,
         has_replicas: nodes.count() > instance.shards.len(),
         has_spec: state.limits.contains_key(&name),
         is_global: state.globals.contains_key(&name),

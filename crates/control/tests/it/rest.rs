@@ -308,9 +308,12 @@ async fn no_instance_gets_a_redis_version_while_a_host_lacks_the_parameter() {
     host.exchange(client).await.expect("orders");
     assert_eq!(host.orders.nodes[0].params["redis-version"], "7.4");
     assert_eq!(host.orders.nodes[0].params["cross-slot-transactions"], "atomic");
+    assert_eq!(host.orders.nodes[0].params["proxy-order"], "data-first");
 
     host.capabilities =
         host.capabilities - api::Capability::RedisVersion - api::Capability::Transactions;
+    host.capabilities =
+        host.capabilities - api::Capability::DataFirstOrder - api::Capability::AutoGroups;
     host.exchange(client).await.expect("orders");
     assert!(host.orders.nodes[0].params.is_empty());
     let mut versioned = instance("cache", 1, 7000);

@@ -1,7 +1,9 @@
 //! What the proxy remembers of a client between two requests.
 
+pub(crate) mod batch;
 pub(crate) mod replies;
 mod saving;
+pub(crate) mod sequence;
 pub(crate) mod subscriptions;
 pub(crate) mod table;
 pub(crate) mod tracking;
@@ -12,10 +14,13 @@ use std::sync::Arc;
 
 use acl::{Acl, User};
 use base::{ShardId, UnixMs};
+use batch::Batch;
 use catalog::CommandSpec;
 use catalog::tracking::{Mode, Tracked};
 use net::{Address, Token};
+use protocol::proxied::Census;
 use replies::Replies;
+use sequence::Sequence;
 use subscriptions::Subscriptions;
 use tracking::Tracking;
 use transaction::{Transaction, Watch};
@@ -78,6 +83,8 @@ pub(crate) struct Client {
     pub(crate) deferred: Option<Vec<u8>>,
     /// Between MULTI and EXEC.
     pub(crate) transaction: Option<Box<Transaction>>,
+    /// During an EXEC that takes several requests.
+    pub(crate) sequence: Option<Box<Sequence>>,
     pub(crate) watch: Option<Box<Watch>>,
     /// The log positions that the client has seen, if replicas answer reads.
     pub(crate) reading: ReadState,
@@ -114,6 +121,10 @@ pub(crate) struct Flow {
     pub(crate) inquiry: Inquiry,
     /// Where the requests in flight are that later requests may have to wait for (`proxy-order`).
     pub(crate) ordered: Keys,
+    /// Like `ordered`, without the pushes.
+    pub(crate) written: Keys,
+    /// Requests that are sent when all other requests are answered.
+    pub(crate) batch: Option<Box<Batch>>,
     /// How many cached reads in a row went to the shards, because earlier requests were in flight.
     pub(crate) cache_bypasses: u8,
     /// The shard and time of the client's latest message that a subscriber at several shards may not have yet.
@@ -349,6 +360,16 @@ impl Client {
             [&subscriptions.channels, &subscriptions.patterns, &subscriptions.shard_channels]
                 .map(|names| names.len())
         })
+    }
+
+    /// The client as a part of a census.
+    pub(crate) fn census(&self) -> Census {
+        Census {
+            subscribed: self.is_subscribed().into(),
+            tracking: self.tracking.is_some().into(),
+            watching: self.watch.is_some().into(),
+            ..Census::default()
+        }
     }
 
     /// Whether the client waits for an event or for replicas, possibly for ever.

@@ -44,6 +44,11 @@ impl Replies {
         self.asked - self.next
     }
 
+    /// How many requests have no reply yet.
+    pub(crate) fn unanswered(&self) -> u64 {
+        self.due() - self.early.iter().flatten().count() as u64
+    }
+
     /// Appends the reply to request `number` to `out`, followed by the replies that have waited for it. A reply that arrives
     /// out of order is stored instead.
     #[inline]

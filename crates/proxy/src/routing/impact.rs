@@ -4,26 +4,22 @@ use catalog::{CommandSpec, Flag};
 
 use crate::settings::Order;
 
-/// Writes that can give an element to a blocked client.
+/// Writes on one key that can give an element to a blocked client.
+const PUSHES: &[&str] =
+    &["linsert", "lpush", "lpushx", "rpush", "rpushx", "xadd", "zadd", "zincrby"];
+
+/// The other writes that can give an element to a blocked client.
 const WAKEUPS: &[&str] = &[
     "blmove",
     "brpoplpush",
     "copy",
-    "linsert",
     "lmove",
-    "lpush",
-    "lpushx",
     "move",
     "rename",
     "renamenx",
     "rpoplpush",
-    "rpush",
-    "rpushx",
     "sort",
-    "xadd",
-    "zadd",
     "zdiffstore",
-    "zincrby",
     "zinterstore",
     "zrangestore",
     "zunionstore",
@@ -35,6 +31,7 @@ pub(crate) enum Impact {
     None,
     Read,
     Write,
+    Push,
     Wakeup,
     /// PUBLISH and SPUBLISH.
     Message,
@@ -45,6 +42,7 @@ impl Impact {
         match spec.name {
             "publish" | "spublish" => Impact::Message,
             "eval" | "evalsha" | "fcall" | "exec" => Impact::Wakeup,
+            name if PUSHES.contains(&name) => Impact::Push,
             name if WAKEUPS.contains(&name) => Impact::Wakeup,
             _ if spec.has(Flag::Write) => Impact::Write,
             _ if spec.has(Flag::Readonly) => Impact::Read,
@@ -57,7 +55,7 @@ impl Impact {
     pub(crate) fn is_ordered(self, order: Order) -> bool {
         match order {
             Order::Shard => false,
-            Order::Wakeups => self >= Impact::Write,
+            Order::DataFirst | Order::Wakeups => self >= Impact::Write,
             Order::Full => self >= Impact::Read,
         }
     }

@@ -15,7 +15,7 @@ use wire::resp::request::{Progress, ProtocolError, RequestLimits, RequestParser}
 use wire::resp::response::encode_command;
 
 use crate::client::{Client, Inquiry, Search, counted_output, output_limit};
-use crate::commands::{dispatch, pubsub};
+use crate::commands::{dispatch, order, pubsub};
 use crate::link::PATIENCE_MS;
 use crate::relay::Relay;
 use crate::request::{NO_LIMITS, Request};
@@ -92,6 +92,9 @@ fn process_client(relay: &mut Relay, token: Token) {
 
 /// Does the work that had to wait for earlier replies. Returns whether the client's input may be processed.
 fn may_process(relay: &mut Relay, token: Token) -> bool {
+    if !order::send_batch(relay, token) {
+        return false;
+    }
     perform_deferred(relay, token);
     let Some(client) = relay.clients.get_mut(token) else { return false };
     let is_settled = client.replies.due() == 0;
@@ -121,7 +124,7 @@ fn may_process(relay: &mut Relay, token: Token) -> bool {
 fn has_read(relay: &mut Relay, token: Token) -> bool {
     let unread = relay.net.output_pending(token);
     if unread > UNREAD_BYTES_MAX && is_slow(relay, token) {
-        relay.close_client(token);
+        relay.close_slow_client(token);
     }
     let is_full = unread > UNREAD_BYTES_MAX && is_pipeline_full(relay, unread);
     let Some(Client { flow, .. }) = relay.clients.get_mut(token) else { return false };
@@ -189,6 +192,7 @@ fn await_input(relay: &mut Relay, token: Token, left: usize, expected: usize) {
     }
     if left > relay.env.view.settings.request_bytes_max {
         tracing::warn!(left, "client closed: its request exceeds client-query-buffer-limit");
+        relay.counts.query_limit_closed += 1;
         relay.close_client(token);
     } else if left > 0 {
         relay.net.allow_input(token, left + PARTIAL_BYTES_MORE, expected);
@@ -213,7 +217,7 @@ pub(super) fn check_unread(relay: &mut Relay) {
             relay.clients.list(token);
         } else if is_full && idle_ms > PATIENCE_MS {
             tracing::warn!(unread, "client closed: it does not read its replies");
-            relay.close_client(token);
+            relay.close_slow_client(token);
         } else {
             relay.clients.unread.push_back(token);
         }

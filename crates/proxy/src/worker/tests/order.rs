@@ -17,7 +17,12 @@ fn waits_at(mut bench: Bench, lines: &[&str]) -> bool {
     let mut client = bench.connect();
     client.send(lines);
     bench.until("the first command arrives", |bench| !bench.heard(2).is_empty());
-    let waits = bench.worker.relay.clients.iter().any(|client| client.deferred.is_some());
+    let waits = bench
+        .worker
+        .relay
+        .clients
+        .iter()
+        .any(|it| it.deferred.is_some() || it.flow.batch.is_some());
     if waits {
         bench.shards[2].say("+OK\r\n");
     }
@@ -36,6 +41,61 @@ fn wakeups_wait_for_earlier_writes_at_other_shards() {
     assert!(waits("wakeups", &["MSET a 1 b 1", "GET c", "RPUSH b 1"]));
     assert!(waits("wakeups", &["SET a 1", "MULTI", "RPUSH b 1", "EXEC"]));
     assert!(waits("wakeups", &["PUBLISH a 1", "PUBLISH b 2"]));
+}
+
+#[test]
+fn with_data_first_only_pushes_do_not_wait_for_each_other() {
+    for push in ["RPUSH b 1", "XADD b * f v", "ZADD b 1 m"] {
+        assert!(waits("wakeups", &["RPUSH a 1", push]), "{push}");
+        assert!(!waits("data-first", &["RPUSH a 1", push]), "{push}");
+        for first in ["SET a 1", "PUBLISH a m", "EVAL s 1 a"] {
+            assert!(waits("data-first", &[first, push]), "{first}, {push}");
+        }
+    }
+    assert!(waits("data-first", &["RPUSH a 1", "PUBLISH b m"]));
+    assert!(waits("data-first", &["RPUSH a 1", "MULTI", "RPUSH b 1", "EXEC"]));
+}
+
+#[test]
+fn a_mixed_pipeline_takes_two_rounds() {
+    let mut bench = Bench::new(&[("proxy-order", "data-first")]);
+    bench.answers(2, |_| None);
+    for shard in [0, 1] {
+        bench.answers(shard, |words| Some(format!("+{words}\r\n")));
+    }
+    let lines = ["SET a 1", "RPUSH b 1", "EXPIRE b 9", "SET g 1", "ZADD c 1 m", "GET f", "LLEN b"];
+    let mut client = bench.connect();
+    client.send(&lines);
+    bench.until("the first round arrives", |bench| (0..3).all(|at| !bench.heard(at).is_empty()));
+    assert_eq!([0, 1].map(|at| bench.heard(at)), [["GET f"], ["SET g 1"]]);
+    bench.shards[2].say("+SET a 1\r\n");
+    bench.expect(&mut client, &lines.map(|line| format!("+{line}\r\n")).concat());
+    assert_eq!(bench.heard(0), ["GET f", "RPUSH b 1", "EXPIRE b 9", "LLEN b"]);
+}
+
+#[test]
+fn commands_that_could_notice_a_batch_do_not_overtake_it() {
+    for later in ["DEL f b", "SET {b}done 1", "EVAL s 1 f", "PUBLISH f m", "FLUSHALL"] {
+        let mut bench = Bench::new(&[("proxy-order", "data-first")]);
+        let mut client = bench.connect();
+        client.send(&["SET a 1", "RPUSH b 1", later]);
+        bench.until("the commands arrive", |bench| bench.heard(0).len() == 2);
+        assert_eq!(bench.heard(0), ["RPUSH b 1", later]);
+    }
+}
+
+#[test]
+fn a_batch_follows_new_routes_also_after_its_client_has_left() {
+    let mut bench = Bench::new(&[("proxy-order", "data-first")]);
+    bench.answers(2, |_| None);
+    bench.connect().send(&["SET a 1", "RPUSH b 1"]);
+    bench.until("the write arrives", |bench| !bench.heard(2).is_empty());
+    bench.change_routes(|routes| {
+        routes.shards[0].slots.remove(Slot::of(b"b"));
+        routes.shards[1].slots.insert(Slot::of(b"b"));
+    });
+    bench.shards[2].say("+OK\r\n");
+    bench.until("the push arrives", |bench| bench.heard(1) == ["RPUSH b 1"]);
 }
 
 #[test]
