@@ -14,13 +14,15 @@ use std::mem;
 
 use base::{ProxyId, Tick};
 use net::{Driver, Token};
-use protocol::proxied::{ANSWER_MS, Census, Note};
+use protocol::proxied::{ANSWER_MS, Census, ConnectionCounts, Note};
 use wire::resp::reply::{Protocol, ReplyWriter};
 
 use crate::parked_links::ParkedLinks;
 
 /// A proxy that has not repeated JOIN for this long (ms) is forgotten.
 const MEMBER_MS: u64 = 10_000;
+/// The most proxies whose counts are remembered. The oldest proxy is forgotten first.
+const COUNTED_PROXIES_MAX: usize = 4096;
 /// With this many open calls, a new call ends at once.
 const CALLS_MAX: usize = 1 << 16;
 /// The most bytes of answers that all open calls hold.
@@ -66,6 +68,8 @@ pub(crate) struct CallerQuestion {
 pub(crate) struct ProxyCalls {
     /// The links that have sent NOTES.
     pub(crate) noted: HashSet<Token>,
+    /// The links that many clients share, each with the content of its next [`Note::Skipped`].
+    pub(crate) shared: HashMap<Token, Vec<u8>>,
     /// The links that have sent CONFIRM.
     pub(crate) confirming: HashMap<Token, ProxyId>,
     /// The confirming links that have got a message since their last call.
@@ -74,6 +78,8 @@ pub(crate) struct ProxyCalls {
     pub(crate) messages: u64,
     pub(crate) parked: ParkedLinks,
     members: BTreeMap<ProxyId, Member>,
+    /// The start time and the latest counts of each proxy's process.
+    counts: BTreeMap<ProxyId, (u64, ConnectionCounts)>,
     /// Proxies that have missed a deadline, and have not answered since.
     late: BTreeSet<ProxyId>,
     calls: BTreeMap<u64, Call>,
@@ -106,16 +112,26 @@ impl ProxyCalls {
     pub(crate) fn join(&mut self, proxy: ProxyId, token: Token, census: Census, now: Tick) {
         self.late.remove(&proxy);
         let is_new = self.members.insert(proxy, Member { token, census, heard: now }).is_none();
-        let clients: u64 = self.members.values().map(|member| member.census.clients).sum();
-        let paused: u64 = self.members.values().map(|member| member.census.paused).sum();
         for member in self.members.values().filter(|member| is_new || member.token == token) {
-            let others = Census {
-                proxies: self.members.len() as u64 - 1,
-                clients: clients - member.census.clients,
-                paused: paused - member.census.paused,
-            };
+            let others = self.members.values().filter(|other| other.token != member.token);
+            let others = others.fold(Census::default(), |sum, other| sum + other.census);
             self.outbox.push((member.token, Note::Others(others).encode()));
         }
+    }
+
+    /// Notes the counts of a proxy's process. Returns their growth since its last report.
+    pub(crate) fn note_counts(
+        &mut self,
+        proxy: ProxyId,
+        started: u64,
+        counts: ConnectionCounts,
+    ) -> ConnectionCounts {
+        let former = self.counts.insert(proxy, (started, counts));
+        let (_, former) = former.filter(|(at, _)| *at == started).unwrap_or_default();
+        if self.counts.len() > COUNTED_PROXIES_MAX {
+            self.counts.pop_first();
+        }
+        std::array::from_fn(|at| counts[at].saturating_sub(former[at]))
     }
 
     /// Calls the `target`, or else all members except the asker. The clients of a target that has left may be at any member.
@@ -241,6 +257,7 @@ impl ProxyCalls {
     /// Forgets a link of a proxy. Calls stop waiting for that link.
     pub(crate) fn forget(&mut self, token: Token) {
         self.noted.remove(&token);
+        self.shared.remove(&token);
         self.parked.remove(token);
         self.unconfirmed.remove(&token);
         let count = self.members.len();
@@ -309,6 +326,16 @@ mod tests {
         calls.parked.park(next, Some(7));
         calls.parked.keep(next, |kept| *kept = vec![0; 65 << 20]);
         assert_eq!(calls.resume(7, former, ProxyId(3)), None);
+    }
+
+    #[test]
+    fn a_connection_counts_once_through_repeated_reports_and_restarts() {
+        let mut calls = ProxyCalls::default();
+        for (proxy, started, count, growth) in
+            [(1, 1, 5, 5), (1, 1, 5, 0), (2, 1, 3, 3), (1, 1, 7, 2), (1, 2, 1, 1)]
+        {
+            assert_eq!(calls.note_counts(ProxyId(proxy), started, [count; 4]), [growth; 4]);
+        }
     }
 
     #[test]

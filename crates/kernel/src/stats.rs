@@ -62,6 +62,8 @@ pub struct Stats {
     pub rejected_connections: u64,
     /// Connections refused by access rules and protected mode.
     pub denied_connections: u64,
+    /// The sums that the proxies of the instance have reported.
+    pub(crate) of_proxies: protocol::proxied::ConnectionCounts,
     /// Commands executed.
     pub commands: u64,
     pub reads_processed: u64,

@@ -15,6 +15,9 @@ pub const AT_PROXIES: &str = "PROXIES";
 /// The first word of the call `COMMAND <id of the caller> <request>`, which runs a subcommand of CLIENT at a proxy.
 pub const COMMAND_CALL: &[u8] = b"COMMAND";
 
+/// The word after NOTES on a link that many clients share. A slow lock must not stop such a link.
+pub const SHARED_LINK: &[u8] = b"SHARED";
+
 /// No reply and no other push begins like a note.
 const NOTE: &[u8] = b">2\r\n$6\r\npollux\r\n";
 
@@ -30,7 +33,48 @@ pub struct Census {
     pub clients: u64,
     /// Clients that wait for the end of CLIENT PAUSE.
     pub paused: u64,
+    /// Clients with subscriptions.
+    pub subscribed: u64,
+    /// Clients with CLIENT TRACKING ON.
+    pub tracking: u64,
+    /// Clients that watch keys.
+    pub watching: u64,
 }
+
+impl Census {
+    /// The fields in their order. A new field goes at the end.
+    pub fn numbers(self) -> [u64; 6] {
+        [self.proxies, self.clients, self.paused, self.subscribed, self.tracking, self.watching]
+    }
+
+    /// The reverse of [`Census::numbers`]. A number that an older sender lacks is 0.
+    pub fn from_numbers(numbers: impl IntoIterator<Item = u64>) -> Census {
+        let mut numbers = numbers.into_iter();
+        let [proxies, clients, paused, subscribed, tracking, watching] =
+            [(); 6].map(|()| numbers.next().unwrap_or(0));
+        Census { proxies, clients, paused, subscribed, tracking, watching }
+    }
+}
+
+impl std::ops::Add for Census {
+    type Output = Census;
+
+    fn add(self, other: Census) -> Census {
+        let pairs = self.numbers().into_iter().zip(other.numbers());
+        Census::from_numbers(pairs.map(|(one, other)| one.saturating_add(other)))
+    }
+}
+
+/// The counters of INFO that only proxies can know, in the order of `POLLUX COUNTS`.
+pub const CONNECTION_COUNTERS: [&str; 4] = [
+    "total_connections_received",
+    "rejected_connections",
+    "client_query_buffer_limit_disconnections",
+    "client_output_buffer_limit_disconnections",
+];
+
+/// The values of the [`CONNECTION_COUNTERS`].
+pub type ConnectionCounts = [u64; CONNECTION_COUNTERS.len()];
 
 /// A push from a node to a proxy. A link gets notes only after NOTES, JOIN or CONFIRM, which older proxies never send.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,6 +83,10 @@ pub enum Note {
     Caller(u64),
     /// The next reply is for a PUBLISH that has reached a client with subscriptions at several shards.
     Unconfirmed,
+    /// The next command needs a slow lock. The node skips that command and all later commands, until `POLLUX REWIND`.
+    Locked,
+    /// The only answer to `POLLUX REWIND`. Has one byte for each skipped command: 1 if the command needs a slow lock.
+    Skipped(Vec<u8>),
     /// The proxy answers with `POLLUX ANSWER` and this number. A call without words asks only for a receipt.
     Call { number: u64, words: Vec<Vec<u8>> },
     /// The concatenated answers to the `POLLUX ASK` with this tag.
@@ -52,11 +100,13 @@ impl Note {
         let (name, numbers, texts): (&str, &[u64], &[Vec<u8>]) = match self {
             Note::Caller(ticket) => ("caller", &[*ticket], &[]),
             Note::Unconfirmed => ("unconfirmed", &[], &[]),
+            Note::Locked => ("locked", &[], &[]),
+            Note::Skipped(commands) => ("skipped", &[], std::slice::from_ref(commands)),
             Note::Call { number, words } => ("call", &[*number], words),
             Note::Answers { tag, is_complete, text } => {
                 ("answers", &[*tag, u64::from(*is_complete)], std::slice::from_ref(text))
             }
-            Note::Others(sum) => ("others", &[sum.proxies, sum.clients, sum.paused], &[]),
+            Note::Others(sum) => ("others", &sum.numbers(), &[]),
         };
         let mut out = NOTE.to_vec();
         let mut writer = ReplyWriter::new(&mut out, Protocol::Resp2);
@@ -92,13 +142,13 @@ impl Note {
         Some(match (name.as_str(), numbers.as_slice()) {
             ("caller", &[ticket, ..]) => Note::Caller(ticket),
             ("unconfirmed", _) => Note::Unconfirmed,
+            ("locked", _) => Note::Locked,
+            ("skipped", _) => Note::Skipped(texts.pop()?),
             ("call", &[number, ..]) => Note::Call { number, words: texts },
             ("answers", &[tag, complete, ..]) => {
                 Note::Answers { tag, is_complete: complete > 0, text: texts.pop()? }
             }
-            ("others", &[proxies, clients, paused, ..]) => {
-                Note::Others(Census { proxies, clients, paused })
-            }
+            ("others", numbers) => Note::Others(Census::from_numbers(numbers.iter().copied())),
             _ => return None,
         })
     }
@@ -137,9 +187,11 @@ mod tests {
         for note in [
             Note::Caller(u64::MAX),
             Note::Unconfirmed,
+            Note::Locked,
+            Note::Skipped(vec![1, 0]),
             Note::Call { number: 1, words: vec![b"a\r\n".to_vec(), Vec::new()] },
             Note::Answers { tag: 2, is_complete: true, text: Vec::new() },
-            Note::Others(Census { proxies: 1, clients: 2, paused: 3 }),
+            Note::Others(Census::from_numbers(1..)),
         ] {
             let bytes = note.encode();
             assert!((0..bytes.len()).all(|end| Note::parse(&bytes[..end]).is_none()));

@@ -26,9 +26,11 @@ verbs! {
     Hello = "HELLO",
     // From a proxy to a node.
     Position = "POSITION", Read = "READ", Serve = "SERVE", Unblock = "UNBLOCK", Missed = "MISSED",
+    Rejoin = "REJOIN", Counts = "COUNTS",
     Denied = "DENIED", Map = "MAP", Probe = "PROBE", Script = "SCRIPT", Learn = "LEARN",
     Notes = "NOTES", Caller = "CALLER", Join = "JOIN", Ask = "ASK", Answer = "ANSWER",
     Confirm = "CONFIRM", Delivered = "DELIVERED", Park = "PARK", Resume = "RESUME", Grouping = "GROUPING",
+    Rewind = "REWIND",
     // From a proxy or a node to a node: see the crate `transactions`.
     Transaction = "TRANSACTION",
     // From a proxy to a node: see the crate `cache`.

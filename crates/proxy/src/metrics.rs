@@ -11,6 +11,7 @@ use std::num::NonZeroU32;
 
 use base::metric::{Class, Durations, Figures};
 use catalog::{CommandSpec, Flag};
+use protocol::proxied::{Census, ConnectionCounts};
 
 /// What is remembered of a request until its reply is there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,6 +44,10 @@ pub(crate) struct Counts {
     pub(crate) connections_rejected: u64,
     /// Connections refused by access rules and protected mode.
     pub(crate) connections_denied: u64,
+    /// Clients closed because of `client-query-buffer-limit`.
+    pub(crate) query_limit_closed: u64,
+    /// Clients closed because they left too much output unread.
+    pub(crate) output_limit_closed: u64,
     pub(crate) authentication_failures: u64,
     pub(crate) bytes_in: u64,
     pub(crate) bytes_out: u64,
@@ -56,6 +61,7 @@ pub(crate) struct Counts {
 struct Walked {
     bytes: u64,
     blocked: u64,
+    census: Census,
 }
 
 impl Counts {
@@ -74,7 +80,8 @@ impl Counts {
     }
 
     /// The walk through all clients has come to one that takes `bytes` of memory.
-    pub(crate) fn walk(&mut self, bytes: u64, is_blocked: bool) {
+    pub(crate) fn walk(&mut self, bytes: u64, is_blocked: bool, census: Census) {
+        self.walking.census = self.walking.census + census;
         self.walking.bytes += bytes;
         self.walking.blocked += u64::from(is_blocked);
     }
@@ -83,7 +90,22 @@ impl Counts {
         self.walked = std::mem::take(&mut self.walking);
     }
 
+    /// The clients in special states, as of the last walk.
+    pub(crate) fn census(&self) -> Census {
+        self.walked.census
+    }
+
+    pub(crate) fn recount(&mut self, clients: impl Iterator<Item = Census>) {
+        self.walked.census = clients.fold(Census::default(), |sum, client| sum + client);
+    }
+
+    pub(crate) fn of_connections(&self) -> ConnectionCounts {
+        let refused = self.connections_rejected + self.connections_denied;
+        [self.connections, refused, self.query_limit_closed, self.output_limit_closed]
+    }
+
     pub(crate) fn add(&mut self, other: &Counts) {
+        self.walked.census = self.walked.census + other.walked.census;
         for (sum, durations) in self.durations.iter_mut().zip(&other.durations) {
             sum.add_all(durations);
         }
@@ -95,6 +117,8 @@ impl Counts {
             (&mut self.connections, other.connections),
             (&mut self.connections_rejected, other.connections_rejected),
             (&mut self.connections_denied, other.connections_denied),
+            (&mut self.query_limit_closed, other.query_limit_closed),
+            (&mut self.output_limit_closed, other.output_limit_closed),
             (&mut self.authentication_failures, other.authentication_failures),
             (&mut self.bytes_in, other.bytes_in),
             (&mut self.bytes_out, other.bytes_out),

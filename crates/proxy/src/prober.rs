@@ -13,6 +13,8 @@
 //!
 //! Each probe also asks for `POLLUX GROUPING`. While `keep-together` changes, there is a probe in each turn.
 //!
+//! `POLLUX COUNTS` brings the nodes the proxy's counters for INFO, so that those counts outlast this process.
+//!
 //! Invariant: the absence of the agent or of the config servers is no reason by itself. Only what nodes say counts.
 
 use std::io::{self, ErrorKind};
@@ -20,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::routes::{NodeRoute, Routes};
-use base::{Grouping, NodeId, ShardId};
+use base::{Grouping, NodeId, ShardId, UnixMs};
 use net::{Backend, CloseReason, Driver, Event, TlsConnector, Token};
 use protocol::Verb;
 use tracing::{info, warn};
@@ -113,6 +115,8 @@ pub(crate) struct Prober {
     hub: Arc<Hub>,
     routes: Arc<Routes>,
     probes: Vec<Probe>,
+    /// Distinguishes the counters of this process from those of an earlier process.
+    started: UnixMs,
     /// See [`Health::confirmed`].
     confirmed: u64,
     /// For how long nodes have had other routes, ms.
@@ -132,6 +136,7 @@ impl Prober {
             hub,
             routes: Arc::default(),
             probes: Vec::new(),
+            started: base::clock::unix_ms(),
             confirmed: 0,
             outdated_ms: 0,
         })
@@ -242,11 +247,11 @@ impl Prober {
                 probe.refusing_ms = reply.starts_with(b"-").then_some(since);
                 continue;
             }
-            // A string is the reply to GROUPING. Errors are skipped, because they contain no routes.
+            // A string is the reply to GROUPING. Errors and the reply to COUNTS contain no routes.
             if let Some(grouping) = Raw(reply).text().ok().and_then(Grouping::parse) {
                 probe.grouping = Some((grouping, self.now_ms));
                 continue;
-            } else if reply.starts_with(b"-") {
+            } else if reply.starts_with(b"-") || reply.starts_with(b":") {
                 continue;
             }
             // The reply to the greeting has no layout.
@@ -293,11 +298,14 @@ impl Prober {
             }
             encode_command(output.chunk(), &words);
             Verb::Grouping.encode(output.chunk(), &[]);
+            let counts = self.hub.counts().of_connections();
+            let counts = Verb::Counts.words([self.started.0].into_iter().chain(counts));
+            encode_command(output.chunk(), &Vec::from_iter(counts.iter().map(String::as_bytes)));
             if is_routed {
                 Verb::Position.encode(output.chunk(), &[]);
             }
             output.release();
-            probe.due = 2 + u32::from(is_new) + u32::from(is_routed);
+            probe.due = 3 + u32::from(is_new) + u32::from(is_routed);
         }
     }
 

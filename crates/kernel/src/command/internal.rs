@@ -46,8 +46,9 @@
 //!   PROBE <version> [<node> ...]                     by a proxy, once a second: the same; it gets no answer from these nodes
 //!   SCRIPT <sha>                                     by a proxy: the text of this script, for other shards
 //!   LEARN <text> <0 | 1> <age us>                    by a proxy: a script of the instance, which came by EVAL or by SCRIPT LOAD
-//!   NOTES, CALLER, JOIN, ASK, ANSWER, CONFIRM, DELIVERED, PARK, RESUME   by a proxy: see proxy_clients.rs
+//!   NOTES, CALLER, JOIN, ASK, ANSWER, CONFIRM, DELIVERED, PARK, RESUME, COUNTS, REJOIN   by a proxy: see proxy_clients.rs
 //!   CACHE <bytes>                                    by a proxy, on a link for nothing else: see crate::node::caches
+//!   REWIND                                           by a proxy: see crate::execute::locks
 //!   TRANSACTION <bytes>                              by a proxy or a node: see crate::execute::transactions
 //!   GLOBAL <JSON of protocol::global::Call> [bytes]  by an agent, its channels or a gateway: see crate::regions
 //!   SHUTDOWN                                         everything executed is on disk, then exit 0
@@ -180,6 +181,8 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         | Verb::Confirm
         | Verb::Park
         | Verb::Resume
+        | Verb::Counts
+        | Verb::Rejoin
         | Verb::Delivered) => return proxy_clients::run(cx, peer, verb, &words),
         Verb::Routes => routes(cx, &words)?,
         Verb::State => return state(cx),
@@ -212,7 +215,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Clock => clock(cx, &words)?,
         Verb::Shutdown => cx.node.departure.is_due = true,
         Verb::Global => return global(cx, peer, &words),
-        Verb::Hello | Verb::Transaction | Verb::Drain => {
+        Verb::Hello | Verb::Transaction | Verb::Rewind | Verb::Drain => {
             return Err(unknown_order(args.key(1)).into());
         }
     }

@@ -328,10 +328,21 @@ fn persistence(out: &mut Fields, cx: &NodeContext<'_>) {
     }
 }
 
+/// A client of a proxy gets the counts of the proxies, because a node sees only their links.
+fn connection_counts(cx: &NodeContext<'_>) -> protocol::proxied::ConnectionCounts {
+    let stats = &cx.node.env.counters;
+    if cx.command.session.is_proxied {
+        return stats.of_proxies;
+    }
+    let refused = stats.rejected_connections + stats.denied_connections;
+    [cx.node.front.clients.total(), refused, stats.query_limit_closed, stats.output_limit_closed]
+}
+
 fn stats(out: &mut Fields, cx: &NodeContext<'_>) {
     let (node, stats, tally) = (&*cx.node, &cx.node.env.counters, cx.command.keys.tally());
     let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
-    out.field("total_connections_received", node.front.clients.total());
+    let [received, refused, query_limit_closed, output_limit_closed] = connection_counts(cx);
+    out.field("total_connections_received", received);
     out.field("total_commands_processed", stats.commands);
     out.field("instantaneous_ops_per_sec", stats.ops_per_second());
     out.field("total_net_input_bytes", stats.bytes_in + stats.repl_bytes_in);
@@ -344,7 +355,6 @@ fn stats(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("instantaneous_output_repl_kbps", kib(stats.repl_output_bytes_per_second()));
     out.field("instantaneous_eventloop_cycles_per_sec", stats.turns_per_second());
     out.field("instantaneous_eventloop_duration_usec", stats.command_ns_per_turn() / 1000);
-    let refused = stats.rejected_connections + stats.denied_connections;
     out.field("rejected_connections", refused);
     out.field("sync_full", stats.sync_full);
     out.field("sync_partial_ok", stats.sync_partial_ok);
@@ -389,8 +399,8 @@ fn stats(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("io_threaded_reads_processed", threads().map(|it| it.reads).sum::<u64>());
     out.field("io_threaded_writes_processed", threads().map(|it| it.writes).sum::<u64>());
     out.zeros(&["reply_buffer_shrinks", "reply_buffer_expands"]);
-    out.field("client_query_buffer_limit_disconnections", stats.query_limit_closed);
-    out.field("client_output_buffer_limit_disconnections", stats.output_limit_closed);
+    out.field("client_query_buffer_limit_disconnections", query_limit_closed);
+    out.field("client_output_buffer_limit_disconnections", output_limit_closed);
     out.field("eventloop_cycles", stats.turns);
     out.field("eventloop_duration_sum", stats.command_ns_total() / 1000);
     out.field("eventloop_duration_cmd_sum", stats.command_ns_total() / 1000);

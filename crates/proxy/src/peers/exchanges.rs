@@ -101,9 +101,9 @@ impl Exchanges {
                 let own = (self.conf.cluster, self.conf.proxy, self.conf.secret.as_slice());
                 write_hello(output.chunk(), own, exchange.shard, &exchange.node);
             }
-            let own = own();
-            let (clients, paused) = (own.clients.to_string(), own.paused.to_string());
-            Verb::Join.encode(output.chunk(), &[clients.as_bytes(), paused.as_bytes()]);
+            let numbers = own().numbers().map(|number| number.to_string());
+            // The node counts the proxies itself.
+            Verb::Join.encode(output.chunk(), &numbers.each_ref().map(String::as_bytes)[1..]);
             output.release();
             exchange.asked_ms.get_or_insert(now_ms);
         }

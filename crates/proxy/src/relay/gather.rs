@@ -1,11 +1,11 @@
 //! Sends the parts of a command that needs several requests, and completes its answer when all parts have replies.
 
 use std::mem;
-use std::sync::atomic::Ordering;
 
 use base::NodeId;
 use catalog::{Args, CommandSpec};
 use net::Token;
+use protocol::proxied::Census;
 use wire::resp::reply::ErrorReply;
 
 use super::Relay;
@@ -300,7 +300,7 @@ impl Relay {
     }
 
     /// The proxy's own sections of INFO: `Clients`, and `Reads` with the number of reads that each node has answered.
-    fn own_info(&self, args: &Args<'_>) -> String {
+    fn own_info(&mut self, args: &Args<'_>) -> String {
         let is_wanted = |section: &[u8]| {
             let names: [&[u8]; 4] = [b"all", b"default", b"everything", section];
             let is_it = |name: &[u8]| names.iter().any(|known| name.eq_ignore_ascii_case(known));
@@ -308,11 +308,16 @@ impl Relay {
         };
         let mut page = String::new();
         if is_wanted(b"clients") {
-            let others = self.env.hub.others();
-            let clients = others.clients + self.env.hub.clients.load(Ordering::Relaxed);
-            let paused = others.paused + self.env.pause.map_or(0, |_| self.env.hub.count_paused());
+            // The clients of this worker are counted now, and other clients in the walks of their workers.
+            self.counts.recount(self.clients.iter().map(|client| client.census()));
+            self.env.hub.publish_counts(self.env.number, &self.counts);
+            let own = self.env.hub.census();
+            let own = Census { paused: self.env.pause.map_or(0, |_| own.paused), ..own };
+            let Census { clients, paused, subscribed, tracking, watching, .. } =
+                own + self.env.hub.others();
             page += &format!(
-                "# Clients\r\nconnected_clients:{clients}\r\nblocked_clients:{paused}\r\n"
+                "# Clients\r\nconnected_clients:{clients}\r\nblocked_clients:{paused}\r\n\
+                 pubsub_clients:{subscribed}\r\ntracking_clients:{tracking}\r\nwatching_clients:{watching}\r\n"
             );
         }
         if is_wanted(b"reads") && self.replicas.are_read() {

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 
 use base::number::format_bytes;
+use protocol::proxied::CONNECTION_COUNTERS;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::raw::Raw;
@@ -41,6 +42,10 @@ const GREATEST: &[&str] = &[
     "aof_current_rewrite_time_sec",
     "instantaneous_eventloop_duration_usec",
 ];
+
+/// Numbers of clients that only the proxies know. A client may have a link to each shard.
+const OF_PROXIES: &[&str] =
+    &["connected_clients", "pubsub_clients", "tracking_clients", "watching_clients"];
 
 /// Times of which the first one counts.
 const LEAST: &[&str] = &["rdb_last_save_time", "loading_start_time"];
@@ -127,9 +132,11 @@ fn join(section: &str, name: &str, values: &[&str]) -> String {
         _ if name == "cluster_enabled" => return "0".to_owned(),
         _ if name == "redis_mode" => return "standalone".to_owned(),
         // The page of the proxy comes last. Those of the shards count its links.
-        _ if name == "connected_clients" => {
+        _ if OF_PROXIES.contains(&name) => {
             return values.last().copied().unwrap_or_default().to_owned();
         }
+        // Each shard has the sum of all proxies.
+        _ if CONNECTION_COUNTERS.contains(&name) => f64::max,
         _ if GREATEST.contains(&name) => f64::max,
         _ if LEAST.contains(&name) => f64::min,
         _ if name.ends_with("_ratio") || name.ends_with("_perc") => f64::max,
@@ -256,6 +263,9 @@ mod tests {
         ["# Persistence", "# Persistence", "# Persistence"],
         ["rdb_last_save_time:90", "rdb_last_save_time:80", "rdb_last_save_time:80"],
         ["aof_last_write_status:ok", "aof_last_write_status:err", "aof_last_write_status:err"],
+        ["", "", ""],
+        ["# Stats", "# Stats", "# Stats"],
+        ["rejected_connections:7", "rejected_connections:6", "rejected_connections:7"],
         ["", "", ""],
         ["# CPU", "# CPU", "# CPU"],
         ["used_cpu_sys:0.250000", "used_cpu_sys:0.500000", "used_cpu_sys:0.750000"],

@@ -65,14 +65,14 @@ impl Worker {
             let Some(client) = self.relay.clients.at(self.next_place) else { continue };
             let (input, output) = self.relay.net.buffer_bytes(client.token);
             let is_blocked = client.flow.is_blocked && client.replies.due() > 0;
-            self.relay.counts.walk((input + output + size_of::<Client>()) as u64, is_blocked);
+            let bytes = (input + output + size_of::<Client>()) as u64;
+            self.relay.counts.walk(bytes, is_blocked, client.census());
             let token = client.token;
             let silent_ms = self.relay.env.now_ms.saturating_sub(client.session.active_ms);
-            if is_idle(&self.relay, client, silent_ms)
-                || is_stuck(&self.relay, client)
-                || input::is_slow(&mut self.relay, token)
-            {
+            if is_idle(&self.relay, client, silent_ms) || is_stuck(&self.relay, client) {
                 self.relay.close_client(token);
+            } else if input::is_slow(&mut self.relay, token) {
+                self.relay.close_slow_client(token);
             } else if silent_ms >= TRIM_AFTER_MS {
                 self.relay.net.trim(token);
                 self.relay.clients.trim(token);

@@ -104,10 +104,13 @@ impl Shard {
                     (!link.is_waiting).then(|| format!("+1-{}\r\n", self.position))
                 } else if words.starts_with("POLLUX MAP ") || words.starts_with("POLLUX PROBE ") {
                     (!link.is_waiting).then(|| self.map.to_owned())
-                } else if words == "POLLUX NOTES" || words == "POLLUX GROUPING" {
+                } else if words.starts_with("POLLUX NOTES")
+                    || words == "POLLUX GROUPING"
+                    || words.starts_with("POLLUX COUNTS ")
+                {
                     // The reply of an older node, which must not end the link.
                     Some("-ERR a proxy says POLLUX SERVE and what goes with it\r\n".to_owned())
-                } else if words.starts_with("POLLUX SCRIPT ") {
+                } else if words.starts_with("POLLUX SCRIPT ") || words == "POLLUX REWIND" {
                     (self.answers)(&words)
                 } else if let Some(lesson) = words.strip_prefix("POLLUX LEARN ") {
                     let (without_age, _) = lesson.rsplit_once(' ').unwrap();
@@ -118,6 +121,9 @@ impl Shard {
                     link.needed = opid.parse().unwrap();
                     self.greetings.push(words);
                     Some(format!("+1-{}\r\n", self.position))
+                } else if words.starts_with("POLLUX HELLO ") {
+                    self.greetings.push(words);
+                    Some("*2\r\n$5\r\nepoch\r\n$1\r\n1\r\n".to_owned())
                 } else if words.starts_with("POLLUX ") {
                     self.greetings.push(words);
                     // What follows a command that waits ends the wait.
