@@ -40,6 +40,7 @@ use crate::handler::NodeContext;
 use crate::keyspace::{Deferred, Keyspace};
 use crate::node::Node;
 use crate::pubsub::Scope;
+use crate::replicate::Replication;
 use crate::sharding::Sharding;
 use crate::stop::{BlockOn, CmdResult, Stop, TimeoutReply};
 use crate::tracking::Current;
@@ -173,6 +174,11 @@ impl Node {
             Audience::Everybody if is_elsewhere => Audience::Direct,
             other => other,
         };
+        let is_replica = |role: &Replication| !role.is_master() && role.replaced().is_none();
+        if audience != Audience::Direct && self.replication.as_deref().is_some_and(is_replica) {
+            // The sender has heard of this node's promotion first.
+            self.front.pubsub.kept.begin_mastership(self.env.tick);
+        }
         self.front.publish(
             &mut self.env,
             Current::running(session),

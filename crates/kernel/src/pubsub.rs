@@ -50,7 +50,7 @@ pub struct PubSub {
     shard_channels: HashMap<Box<[u8]>, Listeners, foldhash::fast::RandomState>,
     /// Subscriptions to channels and patterns by clients that came without a proxy.
     direct: usize,
-    /// For subscribers whose proxies have not heard yet that slots have come here.
+    /// For subscribers whose proxies have not heard yet that slots or the mastership have come here.
     pub(crate) kept: Kept,
 }
 
@@ -154,12 +154,20 @@ impl PubSub {
         protocol: Protocol,
         out: &mut Vec<u8>,
     ) {
-        for (channel, text) in self.kept.missed(scope, name) {
-            match scope {
-                Scope::Channel => push(out, protocol, &[b"message", channel, text]),
-                Scope::Pattern => push(out, protocol, &[b"pmessage", name, channel, text]),
-                Scope::ShardChannel => push(out, protocol, &[b"smessage", channel, text]),
-            }
+        for message in self.kept.missed(scope, name) {
+            push_kept(out, protocol, (scope, name), message);
+        }
+    }
+
+    /// Writes the messages of this mastership for a subscriber that comes from the former master.
+    pub(crate) fn replay_mastership(
+        &self,
+        names: &[(Scope, &[u8])],
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) {
+        for (at, message) in self.kept.of_mastership(names) {
+            push_kept(out, protocol, names[at], message);
         }
     }
 
@@ -194,7 +202,7 @@ impl Frontend {
         }
         let notices = keys.take_notices();
         let has_listeners = !self.pubsub.channels.is_empty() || !self.pubsub.patterns.is_empty();
-        if !has_listeners && !self.pubsub.kept.is_new() {
+        if !has_listeners && !self.pubsub.kept.keeps_all() {
             return;
         }
         let wanted = keys.wanted();
@@ -281,6 +289,19 @@ impl Frontend {
         let Some(output) = self.net.output(token) else { return };
         push(output.chunk(), protocol, parts);
         self.bound_told(env, token, true);
+    }
+}
+
+fn push_kept(
+    out: &mut Vec<u8>,
+    protocol: Protocol,
+    (scope, name): (Scope, &[u8]),
+    (channel, text): (&[u8], &[u8]),
+) {
+    match scope {
+        Scope::Channel => push(out, protocol, &[b"message", channel, text]),
+        Scope::Pattern => push(out, protocol, &[b"pmessage", name, channel, text]),
+        Scope::ShardChannel => push(out, protocol, &[b"smessage", channel, text]),
     }
 }
 

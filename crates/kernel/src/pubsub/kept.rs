@@ -7,6 +7,8 @@
 //!   MISSED, SUBSCRIBE  --> those of the channel, from starts[slot] on
 //! ```
 //!
+//! A new master keeps all messages in the same way, for the subscribers that come from the former master with REJOIN.
+//!
 //! Invariant: when a slot goes and comes again, nothing counts that was published before it went. Its subscribers have heard that.
 
 use std::collections::VecDeque;
@@ -19,6 +21,8 @@ use super::Scope;
 
 /// Who has not heard of the new routes by then (ms) misses messages.
 const KEPT_MS: u64 = 60_000;
+/// How long a new master keeps its messages, ms. A proxy with older routes closes its clients before that time ends.
+const MASTERSHIP_KEPT_MS: u64 = 15_000;
 /// The oldest messages go when there are more bytes.
 const BYTES_MAX: usize = 32 << 20;
 /// What a message takes besides its channel and its text, about (bytes).
@@ -56,6 +60,8 @@ pub(crate) struct Kept {
     starts: Vec<u64>,
     /// The same for patterns and keyspace events, if the shard had no slots before. Else their subscribers are here already.
     born: Option<u64>,
+    /// The number of the first message of this mastership, while the mastership is new.
+    promoted: Option<u64>,
     until: Tick,
     messages: VecDeque<Message>,
     /// Number of the first of them. The others follow without a gap.
@@ -102,6 +108,22 @@ impl Kept {
         }
     }
 
+    /// Keeps all messages, because this node is the new master, or is about to be.
+    pub(crate) fn begin_mastership(&mut self, now: Tick) {
+        self.promoted.get_or_insert(self.first + self.messages.len() as u64);
+        self.until = self.until.max(now.plus_ms(MASTERSHIP_KEPT_MS));
+    }
+
+    /// The subscribers have got the messages so far, so a later mastership must not repeat them.
+    pub(crate) fn end_mastership(&mut self) {
+        self.promoted = None;
+    }
+
+    /// Whether keyspace events are kept too.
+    pub(crate) fn keeps_all(&self) -> bool {
+        self.is_new() || self.promoted.is_some()
+    }
+
     /// Whether the shard had no slots until lately, so that others may not know of it yet.
     pub(crate) fn is_new(&self) -> bool {
         self.born.is_some()
@@ -119,14 +141,14 @@ impl Kept {
     /// Keeps a message, if some of its subscribers may not be here yet.
     #[inline]
     pub(super) fn add(&mut self, scope: Scope, channel: &[u8], text: &[u8]) {
-        if !self.starts.is_empty() {
+        if !self.starts.is_empty() || self.promoted.is_some() {
             self.keep(scope, channel, text);
         }
     }
 
     #[cold]
     fn keep(&mut self, scope: Scope, channel: &[u8], text: &[u8]) {
-        if self.start(scope, channel).is_none() {
+        if self.promoted.is_none() && self.start(scope, channel).is_none() {
             return;
         }
         let known = self.numbers.get_key_value(channel).map(|(known, _)| Arc::clone(known));
@@ -155,27 +177,44 @@ impl Kept {
 
     /// What a subscriber to this name has missed that comes only now: channels and texts, in order.
     pub(super) fn missed(&self, scope: Scope, name: &[u8]) -> Vec<(&[u8], &[u8])> {
-        if scope == Scope::Pattern {
-            let Some(born) = self.born else { return Vec::new() };
-            let numbered = (self.first..).zip(&self.messages);
-            let later = numbered.filter(|(number, _)| *number >= born).map(|(_, message)| message);
-            let is_meant = |message: &&Message| {
-                !message.is_shard && glob::matches(name, &message.channel, false)
-            };
-            return later.filter(is_meant).map(Message::parts).collect();
+        let start = if scope == Scope::Pattern { self.born } else { self.start(scope, name) };
+        self.since(start, scope, name).into_iter().map(|(_, message)| message.parts()).collect()
+    }
+
+    /// The messages of this mastership for these subscriptions, in order. Each comes with the index of its subscription.
+    pub(super) fn of_mastership(
+        &self,
+        names: &[(Scope, &[u8])],
+    ) -> impl Iterator<Item = (usize, (&[u8], &[u8]))> {
+        let mut found = Vec::new();
+        for (at, &(scope, name)) in names.iter().enumerate() {
+            let messages = self.since(self.promoted, scope, name).into_iter();
+            found.extend(messages.map(|(number, message)| (number, at, message)));
         }
-        let Some(start) = self.start(scope, name) else { return Vec::new() };
-        let numbers = self.numbers.get(name).into_iter().flatten();
-        let places = numbers.filter(|number| **number >= start).map(|number| number - self.first);
-        let messages = places.filter_map(|place| self.messages.get(usize::try_from(place).ok()?));
-        let is_shard = scope == Scope::ShardChannel;
-        messages.filter(|message| message.is_shard == is_shard).map(Message::parts).collect()
+        found.sort_by_key(|(number, ..)| *number);
+        found.into_iter().map(|(_, at, message)| (at, message.parts()))
+    }
+
+    /// The messages for one subscription from the number `start` on, with their numbers.
+    fn since(&self, start: Option<u64>, scope: Scope, name: &[u8]) -> Vec<(u64, &Message)> {
+        let Some(start) = start else { return Vec::new() };
+        let counts = |(number, message): &(u64, &Message)| {
+            *number >= start && message.is_shard == (scope == Scope::ShardChannel)
+        };
+        if scope == Scope::Pattern {
+            let later = (self.first..).zip(&self.messages).filter(counts);
+            return later.filter(|(_, it)| glob::matches(name, &it.channel, false)).collect();
+        }
+        let numbered = |number: &u64| {
+            Some((*number, self.messages.get(usize::try_from(number - self.first).ok()?)?))
+        };
+        self.numbers.get(name).into_iter().flatten().filter_map(numbered).filter(counts).collect()
     }
 
     /// Forgets everything, a part in each turn, when all have had the time to come.
     #[inline]
     pub(crate) fn tend(&mut self, now: Tick) {
-        let is_off = self.starts.is_empty() && self.messages.is_empty();
+        let is_off = self.starts.is_empty() && self.messages.is_empty() && self.promoted.is_none();
         if !is_off && now >= self.until {
             self.forget();
         }
@@ -183,7 +222,7 @@ impl Kept {
 
     #[cold]
     fn forget(&mut self) {
-        (self.starts, self.born) = (Vec::new(), None);
+        (self.starts, self.born, self.promoted) = (Vec::new(), None, None);
         for _ in 0..FREED_PER_TURN.min(self.messages.len()) {
             self.drop_oldest();
         }
@@ -273,6 +312,21 @@ mod tests {
         kept.follow_slots(&none, Some(&own), NOW);
         kept.follow_slots(&own, Some(&none), NOW);
         assert_eq!(missed(&kept, Scope::Pattern, "*"), "", "it was left, and is new again");
+    }
+
+    #[test]
+    fn a_new_master_keeps_the_messages_of_its_mastership_in_order() {
+        let names: [(Scope, &[u8]); 2] = [(Scope::Channel, b"a"), (Scope::Pattern, b"__key*")];
+        let texts = |kept: &Kept| Vec::from_iter(kept.of_mastership(&names).map(|(_, it)| it.1[0]));
+        let mut kept = Kept::default();
+        for _ in 0..2 {
+            kept.end_mastership();
+            kept.begin_mastership(NOW);
+            publish(&mut kept, &[("a", "1"), ("__keyspace@0__:b", "2"), ("c", "x"), ("a", "3")]);
+            assert_eq!(texts(&kept), b"123");
+        }
+        kept.tend(NOW.plus_ms(MASTERSHIP_KEPT_MS));
+        assert!(kept.messages.is_empty() && !kept.keeps_all());
     }
 
     #[test]

@@ -531,6 +531,7 @@ impl Replication {
         }
         if let Role::Master(mastership) = &mut self.role {
             self.lease.revoke();
+            around.front.pubsub.kept.end_mastership();
             around.env.holds.fence_until = None;
             around.keys.waits_for_others = false;
             // Only the logged locks outlast a mastership.
@@ -558,6 +559,7 @@ impl Replication {
             mastership.begin(newest);
         }
         if around.sharding.is_some() {
+            around.front.pubsub.kept.begin_mastership(monotonic_clock());
             around.env.holds.owes_slots = true;
             // Also without `proxy-cache-bytes`: a proxy may have other settings than this node.
             around.keys.interest.caches.begin_mastership(monotonic_clock());

@@ -12,6 +12,7 @@
 //! After a slot has moved, its former shard publishes no more messages. Earlier messages arrive on that shard's link before the
 //! reply to UNSUBSCRIBE. The new shard keeps its messages from the move on, and the proxy fetches them with `POLLUX MISSED`.
 //! So each message arrives once, whenever this proxy learns of the move.
+//! After a change of the master, `POLLUX REJOIN` does the same.
 //!
 //! Invariants
 //! - A subscription is confirmed when every shard that it needs has confirmed it. None of its messages arrives earlier.

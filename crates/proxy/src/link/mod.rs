@@ -18,7 +18,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use base::routes::NodeRoute;
-use base::{ClusterId, NodeId, Position, ProxyId, ShardId};
+use base::{ClusterId, Epoch, NodeId, Position, ProxyId, ShardId};
 use net::{Driver, TcpOptions, TlsConnector, Token};
 use positions::LinkPosition;
 use profile::{Key, ProfileId};
@@ -30,6 +30,7 @@ use wire::resp::scan::ReplyScanner;
 
 use crate::conf::Conf;
 use crate::scripts::Sha;
+use crate::split::Raw;
 
 /// How long requests wait for a shard that has no master, ms.
 pub(crate) const PATIENCE_MS: u64 = 10_000;
@@ -61,6 +62,8 @@ pub(crate) enum Purpose {
     Replica { node: NodeId },
     /// One request of the client that may take long.
     Once { client: Token },
+    /// The requests of a client that waits for a slow lock. As on a shared link, they run even if the client leaves.
+    Locked,
     /// The keys that the client watches, until its EXEC.
     Watch { client: Token },
     /// The EXEC of a client that watches keys.
@@ -89,6 +92,7 @@ impl Purpose {
             | Purpose::Moving
             | Purpose::Replica { .. }
             | Purpose::Track { .. }
+            | Purpose::Locked
             | Purpose::Free => None,
             Purpose::Once { client }
             | Purpose::Watch { client }
@@ -135,6 +139,12 @@ pub(crate) struct Link {
     pub(crate) last_client: Option<Token>,
     /// POLLUX CONFIRM was queued for the present connection.
     pub(crate) confirms: bool,
+    /// The epoch in the node's latest reply to POLLUX HELLO.
+    pub(crate) epoch: Epoch,
+    /// The epoch of the master that has last served the subscriptions of this link.
+    pub(crate) subscribed_in: Option<Epoch>,
+    /// The connection leads to a former master, whose last messages are read until this time.
+    pub(crate) drains_until_ms: Option<u64>,
 }
 
 impl Link {
@@ -161,6 +171,9 @@ impl Link {
             sent_scripts: HashMap::new(),
             last_client: None,
             confirms: false,
+            epoch: Epoch(0),
+            subscribed_in: None,
+            drains_until_ms: None,
         }
     }
 
@@ -174,6 +187,13 @@ impl Link {
         })
     }
 
+    /// Ends a rewind. Drops the replies to the oldest request, and returns their number.
+    pub(crate) fn rewind(&mut self) -> usize {
+        self.connection.iter_mut().for_each(|it| it.is_rewinding = false);
+        self.partial.clear();
+        mem::take(&mut self.partial_count) as usize
+    }
+
     /// Called when the node stops working on the request of a dedicated link. That request may have blocked for hours (BLPOP),
     /// so its timeout for finding a node starts now.
     pub(crate) fn end_service(&mut self, now_ms: u64) {
@@ -185,11 +205,12 @@ impl Link {
     }
 
     /// Drops the connection. Returns the requests that the node may or may not have run. Returns none if the command
-    /// `is_parked` at the node.
+    /// `is_parked` at the node, or if the node has skipped the requests.
     pub(crate) fn lose_connection(&mut self, now_ms: u64, is_parked: bool) -> Vec<Due> {
         self.end_service(now_ms);
         (self.partial, self.partial_count) = (Vec::new(), 0);
-        (self.last_client, self.confirms) = (None, false);
+        (self.last_client, self.confirms, self.drains_until_ms) = (None, false, None);
+        let is_parked = is_parked || self.connection.as_ref().is_some_and(|it| it.is_rewinding);
         let unsent = self.connection.take().map_or(0, |connection| connection.unsent);
         self.queue.lose_connection(if is_parked { usize::MAX } else { unsent })
     }
@@ -208,6 +229,8 @@ pub(crate) struct NodeConnection {
     pub(crate) greeted: u32,
     /// Bytes that had certainly not left this process at the last check.
     pub(crate) unsent: usize,
+    /// `POLLUX REWIND` has no answer yet, so no request may follow.
+    pub(crate) is_rewinding: bool,
 }
 
 /// Begins a connection to a node: by its socket in the file system if the node is on this host, else over the network.
@@ -257,6 +280,13 @@ pub(crate) fn write_hello(
     let (cluster, proxy, secret) = own;
     let words = Hello::new(Peer::Proxy(proxy), cluster, shard, node.incarnation, secret).words();
     encode_command(out, &words.iter().map(Vec::as_slice).collect::<Vec<_>>());
+}
+
+/// The epoch in a node's reply to POLLUX HELLO.
+pub(crate) fn epoch_of_hello(reply: &[u8]) -> Option<Epoch> {
+    let fields = Raw(reply).texts().ok()?;
+    let epoch = fields.into_iter().skip_while(|field| *field != b"epoch").nth(1)?;
+    str::from_utf8(epoch).ok()?.parse().ok().map(Epoch)
 }
 
 /// Sets the user, database and protocol of the connection. `options` are those of CLIENT TRACKING, if the client tracks keys.

@@ -4,6 +4,7 @@
 //! The client goes on waiting, or loses its connection.
 
 use net::Token;
+use protocol::Verb;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::Relay;
@@ -46,7 +47,7 @@ impl Relay {
                 self.links.list_if_queued(id);
                 self.invalidate_all(client);
             }
-            Purpose::Once { .. } => {
+            Purpose::Once { .. } | Purpose::Locked => {
                 self.links.list_if_queued(id);
                 self.release_if_done(id);
             }
@@ -183,7 +184,16 @@ impl Relay {
         };
         // Drops the subscriptions that were queued for earlier connections.
         self.links[id].queue.drop_unawaited();
-        for (scope, names) in subscriptions.wanted_at(&self.router.channel_map, place) {
+        let wanted = subscriptions.wanted_at(&self.router.channel_map, place);
+        if let Some(former) = self.links[id].subscribed_in.map(|epoch| epoch.to_string()) {
+            let mut words = vec![former.as_bytes()];
+            for (scope, names) in &wanted {
+                words.extend(names.iter().flat_map(|name| [scope.words()[0], &**name]));
+            }
+            self.send_verb(id, Verb::Rejoin, &words);
+        }
+        // An older node refuses REJOIN.
+        for (scope, names) in wanted {
             let names: Vec<&[u8]> = names.iter().map(|name| &**name).collect();
             self.send_subscriptions(id, Recipient::Nobody, scope, true, &names);
         }

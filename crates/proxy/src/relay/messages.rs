@@ -32,9 +32,14 @@ pub(crate) fn everything(is_resp3: bool) -> &'static [u8] {
 impl Relay {
     /// If `reply` is a pushed message, passes it to the client of the link and returns `true`.
     pub(super) fn take_message(&mut self, id: LinkId, reply: &[u8]) -> bool {
-        let link = &self.links[id];
+        let link = &mut self.links[id];
         match link.purpose {
-            Purpose::Listen { client } => self.take_published(client, reply),
+            Purpose::Listen { client } => {
+                if reply[0] == b'>' {
+                    link.subscribed_in = Some(link.epoch);
+                }
+                self.take_published(client, reply)
+            }
             Purpose::Monitor { client } if link.queue.is_empty() => {
                 self.push_message(client, &[reply]);
                 true
@@ -47,6 +52,7 @@ impl Relay {
             Purpose::Monitor { .. }
             | Purpose::Shared
             | Purpose::Moving
+            | Purpose::Locked
             | Purpose::Replica { .. }
             | Purpose::Track { .. }
             | Purpose::Once { .. }
@@ -67,7 +73,7 @@ impl Relay {
         let pending = counted_output(unsent, client.is_subscribed());
         if bound > 0 && pending > bound {
             tracing::warn!(pending, "client closed: it does not read what it is told");
-            self.close_client(token);
+            self.close_slow_client(token);
         }
     }
 
@@ -86,7 +92,7 @@ impl Relay {
             let bound = self.env.view.settings.messages.hard_bytes;
             if bound > 0 && held > bound {
                 tracing::warn!(held, "client closed: its subscription takes too long");
-                self.close_client(token);
+                self.close_slow_client(token);
             }
         } else {
             self.push_message(token, &[&[first], &reply[1..]]);

@@ -8,7 +8,7 @@ use tracing::{debug, warn};
 
 use super::Relay;
 use crate::link::queue::Recipient;
-use crate::link::{LinkId, Purpose, RETRY_MS, return_input};
+use crate::link::{LinkId, Purpose, RETRY_MS, epoch_of_hello, return_input};
 use crate::pending::retries::Retry;
 use crate::request::refusal_among;
 
@@ -129,6 +129,9 @@ impl Relay {
         let link = &mut self.links[id];
         let Some(connection) = &mut link.connection else { return };
         connection.greeted = connection.greeted.saturating_add(1);
+        if connection.greeted == 1 {
+            link.epoch = epoch_of_hello(reply).unwrap_or(link.epoch);
+        }
         // An older node refuses POLLUX NOTES, the second greeting, and serves the link all the same.
         if reply[0] != b'-' || connection.greeted == 2 {
             connection.greetings -= 1;

@@ -45,12 +45,20 @@ pub(super) fn follow_masters(relay: &mut Relay) {
 pub(super) fn retire(relay: &mut Relay, id: LinkId) {
     let Some(link) = relay.links.get_mut(id) else { return };
     match link.purpose {
-        Purpose::Shared | Purpose::Moving | Purpose::Once { .. } | Purpose::Track { .. }
+        Purpose::Shared
+        | Purpose::Moving
+        | Purpose::Locked
+        | Purpose::Once { .. }
+        | Purpose::Track { .. }
             if link.connection.is_none() =>
         {
             relay.remove_link(id);
         }
-        Purpose::Shared | Purpose::Moving | Purpose::Once { .. } | Purpose::Track { .. } => {
+        Purpose::Shared
+        | Purpose::Moving
+        | Purpose::Locked
+        | Purpose::Once { .. }
+        | Purpose::Track { .. } => {
             link.retired_ms = Some(relay.env.now_ms + RETIRE_MS);
             relay.profiles.forget_link(link.profile, id);
             if let Purpose::Track { client } = link.purpose {
@@ -60,9 +68,13 @@ pub(super) fn retire(relay: &mut Relay, id: LinkId) {
         Purpose::Replica { .. } => relay.leave_replica(id),
         Purpose::Watch { .. } | Purpose::Exec { .. } => relay.break_watch(id),
         Purpose::Free => relay.remove_link(id),
-        Purpose::Listen { .. } | Purpose::Monitor { .. }
-            if relay.router.map.place_of(link.shard).is_some() =>
-        {
+        Purpose::Listen { .. } if relay.router.map.place_of(link.shard).is_some() => {
+            // A master that steps down closes the connection after its last message.
+            if link.connection.is_some() {
+                link.drains_until_ms.get_or_insert(relay.env.now_ms + RETIRE_MS);
+            }
+        }
+        Purpose::Monitor { .. } if relay.router.map.place_of(link.shard).is_some() => {
             relay.lose_link(id);
         }
         Purpose::Listen { .. } => drain_subscriptions(relay, id),
@@ -92,6 +104,12 @@ pub(super) fn end_retired(relay: &mut Relay) {
     };
     let over: Vec<LinkId> = relay.links.iter().filter_map(is_over).collect();
     over.into_iter().for_each(|id| relay.remove_link(id));
+    let is_drained = |(id, link): (LinkId, &Link)| (link.drains_until_ms? <= now_ms).then_some(id);
+    for id in Vec::from_iter(relay.links.iter().filter_map(is_drained)) {
+        if relay.links.get(id).is_some() {
+            relay.lose_link(id);
+        }
+    }
 }
 
 pub(super) fn end_idle_links(relay: &mut Relay) {

@@ -116,6 +116,25 @@ fn a_new_shard_is_asked_for_what_patterns_have_missed() {
     assert_eq!([0, 1, 2].map(|shard| asked_for_missed(&bench, shard)), [0, 0, 1]);
 }
 
+#[test]
+fn a_subscriber_hears_the_former_master_to_the_end_and_then_rejoins() {
+    for is_hung in [false, true] {
+        let mut bench = Bench::new(&[]);
+        let mut client = subscriber(&mut bench);
+        bench.change_routes(|routes| routes.shards[2].master = routes.shards[2].replicas.pop());
+        bench.turn();
+        bench.shards[2].say(&message("last"));
+        bench.expect(&mut client, &heard(&message("last")));
+        if is_hung {
+            bench.skip(crate::link::RETIRE_MS)
+        } else {
+            bench.shards[2].hang_up()
+        }
+        let rejoin = "POLLUX REJOIN 1 SUBSCRIBE a".to_owned();
+        bench.until("the new master is asked", |bench| bench.shards[5].greetings.contains(&rejoin));
+    }
+}
+
 /// What ends the last subscription, and the reply to it.
 const ENDS: [(&str, &str); 2] =
     [("UNSUBSCRIBE", "*3\r\n$11\r\nunsubscribe\r\n$1\r\na\r\n:0\r\n"), ("RESET", "+RESET\r\n")];

@@ -191,6 +191,12 @@ fn subscribers_hear_each_message_once_while_slots_move() {
         let (client, is_over) = (instance.client(), Arc::clone(&is_over));
         thread::spawn(move || publish(client, channel, &is_over))
     });
+    // A switchover closes the direct clients of its shard, so the first shard keeps its master.
+    let status = instance.wait_ready();
+    let replica = list(&status["shards"][1]["nodes"]).iter().find(|node| node["role"] != "master");
+    let target = replica.unwrap()["id"].as_str().unwrap();
+    site.run_line(&format!("instance failover default --target {target}"));
+    instance.wait_ready();
     for shards in [3, 1] {
         site.run_line(&format!("instance scale default --shards {shards}"));
     }
