@@ -1,4 +1,4 @@
-//! The threads that carry connections from a removed proxy to another proxy of its host (`docs/design/proxy-clients.md`).
+//! The threads that carry connections from a proxy to another proxy of its host (`docs/design/proxy-clients.md`).
 //!
 //! ```text
 //!   > the offer as JSON
@@ -49,6 +49,17 @@ struct Offer {
 }
 
 impl Offer {
+    fn new(conf: &Conf, hub: &Hub) -> Offer {
+        let view = hub.view();
+        let rest = |it: Pause| Some((it.until_ms.checked_sub(hub.now_ms())?, it.is_all));
+        Offer {
+            secret: Hex::of(&conf.secret),
+            shards: view.routes.shards.iter().map(|route| route.shard).collect(),
+            settings: view.settings.version,
+            pause: view.pause.and_then(rest),
+        }
+    }
+
     fn check(&self, secret: &[u8], view: &View) -> Result<(), &'static str> {
         if !bool::from(self.secret.0.ct_eq(secret)) {
             Err("the secret differs")
@@ -75,13 +86,7 @@ pub(crate) fn begin(conf: &Conf, hub: &Arc<Hub>, mut successors: Vec<ProxyId>) {
     }
     successors.sort_unstable();
     let names: Vec<String> = successors.iter().rev().map(|proxy| name(conf, *proxy)).collect();
-    let view = hub.view();
-    let offer = Offer {
-        secret: Hex::of(&conf.secret),
-        shards: view.routes.shards.iter().map(|route| route.shard).collect(),
-        settings: view.settings.version,
-        pause: view.pause.and_then(|it| Some((it.until_ms.checked_sub(hub.now_ms())?, it.is_all))),
-    };
+    let offer = Offer::new(conf, hub);
     let shared = Arc::clone(hub);
     let fail = |hub: &Hub, error: io::Error| {
         warn!(%error, "cannot hand the clients over: they must connect again");
@@ -98,19 +103,39 @@ fn send_all(hub: &Hub, names: &[String], offer: &Offer) -> io::Result<()> {
     let until = Instant::now() + PATIENCE;
     let mut found = Err(io::ErrorKind::NotFound.into());
     for name in names {
-        found = found.or_else(|_| propose(name, offer, until));
+        found = found.or_else(|_| propose(name, offer, until).map(|stream| (stream, name)));
     }
-    let stream = found?;
+    let (stream, to) = found?;
+    info!(to, "hands its clients over");
     let (outbox, connections) = mpsc::channel();
     assert!(hub.outbox.set(outbox).is_ok(), "a proxy drains once");
     hub.enter(Phase::HandingOver);
-    for connection in connections {
-        stream.send_socket(connection.socket.as_fd())?;
-        stream.send(&serde_json::to_vec(&connection.client)?)?;
-        stream.send(&connection.input)?;
-        stream.send(&connection.output)?;
+    connections.iter().try_for_each(|connection| send(&stream, &connection))
+}
+
+fn send(stream: &PassingStream, connection: &SavedConnection) -> io::Result<()> {
+    stream.send_socket(connection.socket.as_fd())?;
+    stream.send(&serde_json::to_vec(&connection.client)?)?;
+    stream.send(&connection.input)?;
+    stream.send(&connection.output)
+}
+
+/// Hands up to `count` clients to another proxy, while this proxy goes on serving. Blocks until the workers are done.
+pub(crate) fn share(conf: &Conf, hub: &Hub, to: ProxyId, count: u64) -> io::Result<()> {
+    hub.ids.release()?;
+    let stream = propose(&name(conf, to), &Offer::new(conf, hub), Instant::now() + PATIENCE)?;
+    let ((outbox, connections), workers) = (mpsc::channel(), hub.workers());
+    for worker in 0..workers {
+        let count = (count + worker as u64) / workers as u64;
+        hub.post(worker, Message::Share { count, outbox: outbox.clone() });
     }
-    Ok(())
+    drop(outbox);
+    let sent = connections.iter().try_for_each(|connection| send(&stream, &connection));
+    // After a failure, the clients that were not sent stay at this proxy.
+    for (number, connection) in connections.iter().enumerate() {
+        hub.post(number % workers, Message::Adopt(Box::new(connection)));
+    }
+    sent
 }
 
 /// Only a successor that lags is asked again, because this proxy still takes clients meanwhile.
@@ -120,10 +145,7 @@ fn propose(name: &str, offer: &Offer, until: Instant) -> io::Result<PassingStrea
             PassingStream::connect(name, PATIENCE)?.ok_or(io::ErrorKind::ConnectionRefused)?;
         stream.send(&serde_json::to_vec(offer)?)?;
         match &*String::from_utf8_lossy(&stream.receive(OFFER_BYTES_MAX)?) {
-            "" => {
-                info!(to = name, "hands its clients over");
-                return Ok(stream);
-            }
+            "" => return Ok(stream),
             LAGS => thread::sleep(RETRY),
             refusal => return Err(io::Error::other(refusal)),
         }
@@ -139,6 +161,7 @@ pub(crate) fn listen(conf: Arc<Conf>, hub: Arc<Hub>) -> io::Result<()> {
         let stream = listener.accept(None)?.filter(|_| Arc::strong_count(&shared) <= SENDERS_MAX);
         let (Some(stream), shared) = (stream, Arc::clone(&shared)) else { return Ok(()) };
         let work = move || match receive_all(&stream, &shared.0, &shared.1) {
+            Ok(0) => {}
             Ok(count) => info!(count, "has taken the clients of another proxy"),
             Err(error) => warn!(%error, "cannot take the clients of another proxy"),
         };

@@ -24,9 +24,11 @@ use base::{Grouping, KeyGroups, NodeId, ProxyId};
 use catalog::client_filter::ClientFilter;
 use catalog::{COMMANDS, CommandSpec, Flag, Property};
 use net::{Admission, Token, Wake};
-use protocol::proxied::{CLIENT_ID_BITS, Census, proxy_of_client};
+use protocol::proxied::{Census, proxy_of_client};
 use wire::resp::reply::refusal_line;
 
+use crate::busy_scripts::BusyScripts;
+use crate::client_ids::ClientIds;
 use crate::metrics::Counts;
 use crate::queues::SpreadQueues;
 use crate::saved::{Busy, SavedConnection};
@@ -190,8 +192,13 @@ pub(crate) struct Outcome {
 pub(crate) enum Message {
     /// From a coordinator of this worker.
     Transaction(Outcome),
-    /// A client of a removed proxy.
+    /// A client of another proxy.
     Adopt(Box<SavedConnection>),
+    /// Asks for up to `count` clients, for a proxy with fewer clients.
+    Share {
+        count: u64,
+        outbox: mpsc::Sender<SavedConnection>,
+    },
     /// CLIENT LIST or CLIENT KILL.
     Filter {
         to: ReplyTo,
@@ -242,8 +249,11 @@ pub(crate) struct Hub {
     newest: Mutex<Arc<View>>,
     /// One entry for each possible worker, filled from the front.
     workers: Vec<OnceLock<Mailbox>>,
+    pub(crate) busy_scripts: BusyScripts,
     pub(crate) clients: AtomicU64,
-    last_client_id: AtomicU64,
+    pub(crate) ids: ClientIds,
+    /// The round trips that `proxy-order data-first` would have saved.
+    pub(crate) order_waits: AtomicU64,
     /// How many reads each node has answered, where replicas answer them, too.
     reads: Mutex<BTreeMap<NodeId, u64>>,
     /// The worker and the connection of each client, by its CLIENT ID.
@@ -276,9 +286,11 @@ impl Hub {
             version: AtomicU64::new(1),
             newest: Mutex::new(Arc::new(view)),
             workers: (0..THREADS_MAX).map(|_| OnceLock::new()).collect(),
+            busy_scripts: BusyScripts::default(),
             clients: AtomicU64::new(0),
             used: COMMANDS.iter().map(|_| AtomicBool::new(false)).collect(),
-            last_client_id: AtomicU64::new(0),
+            ids: ClientIds::default(),
+            order_waits: AtomicU64::new(0),
             reads: Mutex::default(),
             places: Mutex::default(),
             redirect_targets: Mutex::default(),
@@ -308,12 +320,9 @@ impl Hub {
         used.map(|spec| spec.name.to_owned()).collect()
     }
 
-    /// Makes client ids unique among all proxies. Several proxies share one address, and CLIENT KILL with an id must not close
-    /// another client at another proxy.
     #[must_use]
-    pub(crate) fn of(self, proxy: ProxyId) -> Hub {
-        let first = u64::from(proxy.0) << CLIENT_ID_BITS;
-        Hub { last_client_id: AtomicU64::new(first), ..self }
+    pub(crate) fn with_ids(self, ids: ClientIds) -> Hub {
+        Hub { ids, ..self }
     }
 
     /// Milliseconds on the clock of the workers.
@@ -353,11 +362,6 @@ impl Hub {
 
     pub(crate) fn workers(&self) -> usize {
         self.mailboxes().count()
-    }
-
-    /// The id for a new client. Ids are unique in the instance, and later clients have larger ids.
-    pub(crate) fn number_client(&self) -> u64 {
-        self.last_client_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     pub(crate) fn place_client(&self, id: u64, worker: usize, token: Token) {
@@ -480,15 +484,13 @@ impl Hub {
 
     /// Whether a client with this id cannot be at another proxy.
     pub(crate) fn is_only_home_of(&self, id: u64) -> bool {
-        let own = proxy_of_client(self.last_client_id.load(Ordering::Relaxed));
-        proxy_of_client(id) == own && self.outbox.get().is_none()
+        self.ids.is_bound(id) && self.outbox.get().is_none()
     }
 
-    /// The other proxy that must be asked about the client with this id.
+    /// The proxy that is asked first about a client that is not here.
     pub(crate) fn other_proxy_of(&self, id: u64) -> Option<ProxyId> {
-        let own = proxy_of_client(self.last_client_id.load(Ordering::Relaxed));
         let is_elsewhere = self.others().proxies > 0 && self.find_client(id).is_none();
-        Some(proxy_of_client(id)).filter(|proxy| *proxy != own && is_elsewhere)
+        (is_elsewhere && !self.ids.is_bound(id)).then(|| proxy_of_client(id))
     }
 
     pub(crate) fn take_messages(&self, worker: usize) -> Vec<Message> {
@@ -504,11 +506,21 @@ impl Hub {
         lock(&self.mailbox(worker).counts).clone_from(counts);
     }
 
-    /// The metrics of all workers together, as of their last beats.
-    pub(crate) fn metrics(&self) -> Figures {
+    /// The counters of all workers together, as of their last beats.
+    pub(crate) fn counts(&self) -> Counts {
         let mut sum = Counts::default();
         self.mailboxes().for_each(|worker| sum.add(&lock(&worker.counts)));
-        sum.metrics(self.clients.load(Ordering::Relaxed), self.view().settings.maxclients)
+        sum
+    }
+
+    pub(crate) fn metrics(&self) -> Figures {
+        self.counts().metrics(self.clients.load(Ordering::Relaxed), self.view().settings.maxclients)
+    }
+
+    /// The clients of this proxy.
+    pub(crate) fn census(&self) -> Census {
+        let clients = self.clients.load(Ordering::Relaxed);
+        Census { proxies: 1, clients, paused: self.count_paused(), ..self.counts().census() }
     }
 
     /// Counts reads that these nodes have answered.

@@ -14,7 +14,7 @@
 //! |---|---|
 //! | `worker` | the event loop of a thread: accepts clients, parses input, applies new routes, runs timeouts |
 //! | `peers` | the thread that reaches the clients of the instance's other proxies |
-//! | `handover` | the threads that carry the clients of a removed proxy to another proxy |
+//! | `handover` | the threads that carry clients to another proxy |
 //! | `commands` | runs one request of a client |
 //! | `relay` | sends requests to shards, delivers replies, retries, handles lost links |
 //! | `coordinator` | threads that run transactions over several shards |
@@ -24,7 +24,9 @@
 //! A *due* is a reply that a node still owes. A *place* is the index of a shard in the `map`.
 
 mod agent_port;
+mod busy_scripts;
 mod client;
+mod client_ids;
 mod commands;
 mod conf;
 mod coordinator;

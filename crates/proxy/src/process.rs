@@ -12,6 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::{info, warn};
 
 use crate::agent_port::AgentPort;
+use crate::client_ids::ClientIds;
 use crate::conf::Conf;
 use crate::coordinator::Regrouper;
 use crate::handover;
@@ -80,7 +81,8 @@ impl Proxy {
         let listener = net.listen(loopback, &TcpOptions::default()).map_err(ProxyError::Listen)?;
         let address = net.local_address(listener).unwrap_or(loopback);
         info!(proxy = %conf.proxy, dir = %dir.display(), %address, "waiting for orders");
-        let hub = Arc::new(Hub::new(View::without_orders()).of(conf.proxy));
+        let ids = ClientIds::open(dir, conf.proxy);
+        let hub = Arc::new(Hub::new(View::without_orders()).with_ids(ids));
         let conf = Arc::new(conf);
         let wake = net.wake_handle();
         let port = AgentPort::new(net, Arc::clone(&conf), Arc::clone(&hub), clients_max);

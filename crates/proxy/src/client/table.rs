@@ -100,7 +100,7 @@ impl Clients {
 
     pub(crate) fn end_inquiry(&mut self, token: Token, answer: &[u8]) {
         if let Some(client) = self.get_mut(token) {
-            client.flow.inquiry = Inquiry::Answered { is_yes: answer == YES };
+            client.flow.inquiry = Inquiry::Answered { is_yes: answer.starts_with(YES) };
             self.list(token);
         }
     }

@@ -1,23 +1,25 @@
 //! The peers thread calls the other proxies of the instance, and answers their calls. A node relays the calls.
 //!
 //! ```text
-//!   COMMAND <id of the caller> <request>     a subcommand of CLIENT; the answer has the lines of all workers
+//!   COMMAND <id of the caller> <request>     a subcommand of CLIENT, or SCRIPT KILL; the answer has the lines of all workers
 //!   FIND <id> <empty>                        whether this client exists
 //!   INVALIDATE <id> <keys>                   the same, and the client gets the invalidation
+//!   LOAD 0 <host>                            each proxy of this host answers with its id and its number of clients
 //! ```
 //!
 //! Invariants
 //! - A worker gets exactly one result for each question, after [`CALL_MS`] at the latest.
 //! - If an invalidation may be lost, its recipient is told to forget all keys, or the redirect is reported as broken.
 
+mod balance;
 mod exchanges;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use balance::Balancer;
 use base::ProxyId;
 use base::number::parse_i64;
 use exchanges::Exchanges;
@@ -36,6 +38,7 @@ use crate::request::parse_commands;
 
 const FIND_CALL: &[u8] = b"FIND";
 const INVALIDATE_CALL: &[u8] = b"INVALIDATE";
+const LOAD_CALL: &[u8] = b"LOAD";
 /// How long a call waits for the node, ms. The node gives up on silent proxies earlier.
 const CALL_MS: u64 = ANSWER_MS + 1000;
 /// The most open calls in each direction.
@@ -57,6 +60,7 @@ struct Redirect {
 #[derive(Clone, Copy, Debug)]
 enum Sequel {
     Reply(ReplyTo),
+    Balance,
     /// `since_ms`: the time of the first attempt.
     Invalidation {
         redirect: Redirect,
@@ -69,6 +73,8 @@ struct Outgoing {
     link: Token,
     sent_ms: u64,
     sequel: Sequel,
+    /// The kind, id and body of a call to one proxy. If the client has left that proxy, all proxies get the call.
+    fallback: Option<(&'static [u8], u64, Vec<u8>)>,
 }
 
 /// A call of another proxy that waits for workers.
@@ -84,6 +90,7 @@ struct Incoming {
 pub(crate) struct Peers {
     hub: Arc<Hub>,
     exchanges: Exchanges,
+    balancer: Balancer,
     /// By their tags.
     outgoing: BTreeMap<u64, Outgoing>,
     last_tag: u64,
@@ -101,6 +108,7 @@ impl Peers {
         let net = Driver::with(Backend::Epoll)?;
         assert!(hub.peers_wake.set(net.wake_handle()).is_ok(), "a proxy has one peers thread");
         Ok(Peers {
+            balancer: Balancer::new(Arc::clone(&conf), Arc::clone(&hub)),
             hub,
             exchanges: Exchanges::new(net, conf),
             outgoing: BTreeMap::new(),
@@ -148,12 +156,7 @@ impl Peers {
     fn keep_joined(&mut self) {
         let hub = &self.hub;
         self.exchanges.follow(&hub.view().routes);
-        let own = || Census {
-            proxies: 1,
-            clients: hub.clients.load(Ordering::Relaxed),
-            paused: hub.count_paused(),
-        };
-        self.exchanges.join(own, self.now_ms);
+        self.exchanges.join(|| hub.census(), self.now_ms);
         if let Some((_, others)) = self.exchanges.best(self.now_ms) {
             self.joined_ms = self.now_ms;
             hub.set_others(others);
@@ -173,6 +176,9 @@ impl Peers {
         }
         for (redirect, since_ms) in std::mem::take(&mut self.lost) {
             self.invalidate(redirect, everything(redirect.is_resp3), since_ms);
+        }
+        if let Some(host) = self.balancer.begin_round(self.now_ms) {
+            self.call(None, LOAD_CALL, 0, host.as_bytes(), Sequel::Balance);
         }
     }
 
@@ -212,8 +218,16 @@ impl Peers {
         self.call(target, INVALIDATE_CALL, redirect.to, keys, sequel);
     }
 
-    fn call(&mut self, target: Option<ProxyId>, kind: &[u8], id: u64, body: &[u8], sequel: Sequel) {
+    fn call(
+        &mut self,
+        target: Option<ProxyId>,
+        kind: &'static [u8],
+        id: u64,
+        body: &[u8],
+        sequel: Sequel,
+    ) {
         self.last_tag += 1;
+        let fallback = target.map(|_| (kind, id, body.to_vec()));
         let target = target.map_or_else(|| "*".to_owned(), |proxy| proxy.to_string());
         let (tag, id) = (self.last_tag.to_string(), id.to_string());
         let words = [tag.as_bytes(), target.as_bytes(), kind, id.as_bytes(), body];
@@ -221,7 +235,8 @@ impl Peers {
             && let Some((link, _)) = self.exchanges.best(self.now_ms)
             && self.exchanges.send(link, Verb::Ask, &words)
         {
-            self.outgoing.insert(self.last_tag, Outgoing { link, sent_ms: self.now_ms, sequel });
+            self.outgoing
+                .insert(self.last_tag, Outgoing { link, sent_ms: self.now_ms, sequel, fallback });
         } else {
             self.finish(sequel, MISSING.to_vec());
         }
@@ -230,6 +245,7 @@ impl Peers {
     fn finish(&mut self, sequel: Sequel, text: Vec<u8>) {
         match sequel {
             Sequel::Reply(to) => self.hub.reply(to, text),
+            Sequel::Balance => self.balancer.end_round(&text),
             Sequel::Invalidation { .. } if text.starts_with(YES) => {}
             Sequel::Invalidation { redirect, since_ms } => {
                 if text == NO || self.now_ms - since_ms > REPEAT_MS_MAX {
@@ -250,14 +266,21 @@ impl Peers {
                     if !is_complete {
                         text.extend_from_slice(MISSING);
                     }
-                    self.finish(call.sequel, text);
+                    match call.fallback.filter(|_| text.is_empty()) {
+                        Some((kind, id, body)) => self.call(None, kind, id, &body, call.sequel),
+                        None => self.finish(call.sequel, text),
+                    }
                 }
                 Note::Call { number, words } => {
                     if self.serve(link, number, &words).is_none() {
                         self.answer(link, number, MISSING);
                     }
                 }
-                Note::Caller(_) | Note::Unconfirmed | Note::Others(_) => {}
+                Note::Caller(_)
+                | Note::Locked
+                | Note::Skipped(_)
+                | Note::Unconfirmed
+                | Note::Others(_) => {}
             }
         }
     }
@@ -276,6 +299,10 @@ impl Peers {
             (INVALIDATE_CALL, Some((worker, to))) => {
                 self.hub.post(worker, Message::Changed { from: None, to, keys: body.clone() });
                 self.answer(link, number, YES);
+            }
+            (LOAD_CALL, _) => {
+                let load = self.balancer.load(body);
+                self.answer(link, number, load.as_bytes());
             }
             (COMMAND_CALL, _) if self.hub.workers() == 0 => self.answer(link, number, b""),
             (COMMAND_CALL, _) if self.incoming.len() < CALLS_MAX => {

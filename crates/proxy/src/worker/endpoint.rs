@@ -173,7 +173,7 @@ pub(super) fn accept(relay: &mut Relay, token: Token, peer: Address) {
     }
     relay.counts.connections += 1;
     let session = Session::new(&settings.acl, relay.env.wall_clock(), relay.env.now_ms);
-    let id = relay.env.hub.number_client();
+    let id = relay.env.hub.ids.issue();
     add_client(relay, token, id, peer, session);
 }
 
@@ -204,6 +204,7 @@ pub(super) fn add_client(
         profile,
         deferred: None,
         transaction: None,
+        sequence: None,
         watch: None,
         reading: ReadState::default(),
         subscriptions: None,

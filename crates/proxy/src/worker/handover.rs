@@ -7,13 +7,14 @@
 //! Invariant: a client leaves only without requests in flight. Each request has its reply in the output, or is still in the input.
 
 use std::sync::atomic::Ordering;
+use std::sync::mpsc;
 
 use net::{Detached, Stream, TcpOptions, Token};
 use tracing::warn;
 
 use super::{Worker, endpoint, view};
 use crate::client::{Client, Inquiry, Search, Session};
-use crate::commands::{blocking, pubsub, restore};
+use crate::commands::{blocking, order, pubsub, restore};
 use crate::hub::{Hub, Phase};
 use crate::link::Purpose;
 use crate::relay::Relay;
@@ -23,9 +24,20 @@ use crate::saved::{Busy, SavedConnection};
 const HANDSHAKE_MS: u64 = 5;
 /// How long a client may stay to reach the EXEC of its WATCH, ms. That EXEC would fail at the next proxy.
 const WATCH_MS: u64 = 1000;
+/// How long a worker looks for clients that it can share, ms.
+const SHARE_MS: u64 = 1000;
+
+/// An order to give some clients to a proxy with fewer clients.
+#[derive(Debug)]
+pub(super) struct Share {
+    count: u64,
+    until_ms: u64,
+    outbox: mpsc::Sender<SavedConnection>,
+}
 
 #[derive(Debug)]
 pub(super) struct Handover {
+    pub(super) share: Option<Share>,
     since_ms: Option<u64>,
     /// The connections of parked links. A node closes each when the next proxy has fetched its messages.
     parked: Vec<Token>,
@@ -34,7 +46,7 @@ pub(super) struct Handover {
 
 impl Handover {
     pub(super) fn new(hub: &Hub) -> Handover {
-        Handover { since_ms: None, parked: Vec::new(), busy: Some(hub.busy.clone()) }
+        Handover { share: None, since_ms: None, parked: Vec::new(), busy: Some(hub.busy.clone()) }
     }
 }
 
@@ -54,11 +66,13 @@ impl Worker {
         let is_early = now_ms - *self.handover.since_ms.get_or_insert(now_ms) < WATCH_MS;
         let mut staying = Vec::new();
         while let Some(token) = self.relay.clients.ready.pop() {
-            let Some(Client { flow, watch, .. }) = self.relay.clients.get_mut(token) else {
+            let Some(Client { flow, watch, sequence, .. }) = self.relay.clients.get_mut(token)
+            else {
                 continue;
             };
             let is_ending = flow.has_ended || flow.leaving_ms.is_some();
-            if is_ending || self.relay.net.is_encrypted(token) || watch.is_some() && is_early {
+            let is_in_exec = sequence.is_some() || watch.is_some() && is_early;
+            if is_ending || self.relay.net.is_encrypted(token) || is_in_exec {
                 staying.push(token);
                 continue;
             }
@@ -68,6 +82,30 @@ impl Worker {
             }
         }
         self.relay.clients.ready = staying;
+    }
+
+    pub(super) fn begin_share(&mut self, count: u64, outbox: mpsc::Sender<SavedConnection>) {
+        let Relay { clients, env, .. } = &mut self.relay;
+        self.handover.share = Some(Share { count, until_ms: env.now_ms + SHARE_MS, outbox });
+        for token in Vec::from_iter(clients.iter().map(|client| client.token)) {
+            clients.list(token);
+        }
+    }
+
+    /// Sends away ready clients that are between two requests. No client is stopped for that.
+    #[cold]
+    pub(super) fn share_ready(&mut self, mut share: Share) {
+        for token in self.relay.clients.ready.clone() {
+            if share.count > 0 && moves_unnoticed(&self.relay, token) {
+                share.count -= 1;
+                if self.save(token).and_then(|it| share.outbox.send(it).ok()).is_none() {
+                    self.relay.close_client(token);
+                }
+            }
+        }
+        if share.count > 0 && self.relay.env.now_ms < share.until_ms {
+            self.handover.share = Some(share);
+        }
     }
 
     /// The periodic work of a worker that ends.
@@ -94,7 +132,12 @@ impl Worker {
     fn advance(&mut self, token: Token) -> Option<()> {
         let relay = &mut self.relay;
         blocking::interrupt(relay, token);
-        let Client { replies, flow, .. } = relay.clients.get(token)?;
+        order::send_batch(relay, token);
+        let Client { replies, flow, links, .. } = relay.clients.get(token)?;
+        // Only the new master can keep the messages for the next proxy.
+        if links.iter().any(|id| relay.links[*id].drains_until_ms.is_some()) {
+            return Some(());
+        }
         if replies.due() > 0 || flow.search == Search::Running || flow.inquiry == Inquiry::Running {
             return Some(());
         }
@@ -102,11 +145,15 @@ impl Worker {
         match &relay.clients.get(token)?.subscriptions {
             Some(it) if it.parked.is_none() => pubsub::park(relay, token),
             Some(it) if it.parked != Some(it.placement(&relay.router.channel_map)) => None,
-            _ => self.send(token),
+            _ => {
+                let connection = self.save(token)?;
+                self.relay.env.hub.outbox.get()?.send(connection).ok()
+            }
         }
     }
 
-    fn send(&mut self, token: Token) -> Option<()> {
+    /// Takes a client out of this worker.
+    fn save(&mut self, token: Token) -> Option<SavedConnection> {
         let relay = &mut self.relay;
         let Ok(Detached { stream: Stream::Plain(socket), mut input, output }) =
             relay.net.detach(token)
@@ -136,13 +183,7 @@ impl Worker {
         }
         let (client, busy) = (client.save(monitored, &relay.env), relay.env.hub.busy.clone());
         relay.forget_client(token);
-        relay
-            .env
-            .hub
-            .outbox
-            .get()?
-            .send(SavedConnection { socket, client, input, output, busy })
-            .ok()
+        Some(SavedConnection { socket, client, input, output, busy })
     }
 
     pub(super) fn adopt(&mut self, connection: SavedConnection) {
@@ -152,6 +193,22 @@ impl Worker {
             warn!(id, "client closed: it cannot go on at this proxy");
         }
     }
+}
+
+/// Whether a client is at rest, and has no state at the shards that a handover could lose.
+fn moves_unnoticed(relay: &Relay, token: Token) -> bool {
+    let (Some(client), hub) = (relay.clients.get(token), &relay.env.hub) else { return false };
+    client.is_plain()
+        && client.replies.due() == 0
+        && client.deferred.is_none()
+        && client.watch.is_none()
+        && client.links.is_empty()
+        && !client.flow.has_ended
+        && client.flow.leaving_ms.is_none()
+        && !relay.net.is_encrypted(token)
+        && relay.net.output_pending(token) == 0
+        && !hub.ids.is_bound(client.id)
+        && !hub.is_redirect_target(client.id)
 }
 
 /// `maxclients` does not apply, because the client was admitted before.

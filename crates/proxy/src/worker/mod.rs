@@ -93,6 +93,9 @@ impl Worker {
         if self.relay.env.view.phase == Phase::HandingOver {
             self.hand_over_ready();
         }
+        if let Some(share) = self.handover.share.take() {
+            self.share_ready(share);
+        }
         input::process_ready(&mut self.relay);
         self.relay.flush();
         self.housekeep();
@@ -173,6 +176,7 @@ impl Worker {
             match message {
                 Message::Transaction(outcome) => atomic::finish(&mut self.relay, &outcome),
                 Message::Adopt(connection) => self.adopt(*connection),
+                Message::Share { count, outbox } => self.begin_share(count, outbox),
                 Message::Filter { to, filter } => {
                     let text = client_list::apply_filter(&mut self.relay, &filter);
                     self.relay.env.hub.reply(to, text);
