@@ -133,6 +133,7 @@ fn run_with(stack: &mut Stack<'_>, words: &mut Words, reply: &mut Vec<u8>) -> Re
         convert::push_error(stack, text.as_bytes())?;
         return Ok(true);
     }
+    words.is_reply_used = stack.wants_results();
     stack.set_top(0);
     reply.clear();
     let outcome = stack.host(|host| host.call(words, reply));

@@ -144,6 +144,7 @@ unsafe extern "C-unwind" {
     pub(crate) fn luaL_ref(state: *mut State, table: c_int) -> c_int;
     pub(crate) fn luaL_unref(state: *mut State, table: c_int, reference: c_int);
 
+    pub(crate) fn lua_wantsresults(state: *mut State) -> c_int;
     pub(crate) fn lua_getstack(state: *mut State, level: c_int, debug: *mut Debug) -> c_int;
     pub(crate) fn lua_getinfo(state: *mut State, what: *const c_char, debug: *mut Debug) -> c_int;
     pub(crate) fn lua_sethook(

@@ -26,6 +26,8 @@ pub struct Words {
     bytes: Vec<u8>,
     /// Where each word ends.
     ends: Vec<usize>,
+    /// `false`: the call is a statement, so the script notices only an error.
+    pub is_reply_used: bool,
 }
 
 impl Words {

@@ -466,6 +466,12 @@ impl<'s> Stack<'s> {
 
     // --- around
 
+    /// Whether the caller of the running function takes any result.
+    pub(crate) fn wants_results(&self) -> bool {
+        // SAFETY: the state lives, and always has a current call, which this function reads.
+        unsafe { ffi::lua_wantsresults(self.raw()) != 0 }
+    }
+
     /// Asks who serves the running script; `None` while nobody does.
     pub(crate) fn host<R>(&mut self, ask: impl FnOnce(&mut dyn Host) -> R) -> Option<R> {
         let mut host = self.heap.host.take()?;

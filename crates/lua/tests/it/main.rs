@@ -19,6 +19,7 @@ struct Echo {
     is_resp3: bool,
     calls: Vec<Vec<Vec<u8>>>,
     functions: Vec<Registration>,
+    used_replies: usize,
 }
 
 impl Host for Echo {
@@ -28,6 +29,7 @@ impl Host for Echo {
     }
 
     fn call(&mut self, words: &Words, reply: &mut Vec<u8>) -> Result<(), Refused> {
+        self.used_replies += usize::from(words.is_reply_used);
         let words: Vec<Vec<u8>> = words
             .places()
             .map(|(start, length)| words.bytes()[start..start + length].to_vec())
@@ -110,4 +112,19 @@ fn eval(code: &str) -> String {
 
 fn check(code: &str, expect: &str) {
     assert_eq!(eval(code), expect, "{code}");
+}
+
+#[test]
+fn the_host_knows_whether_a_reply_is_used() {
+    for (code, expected) in [
+        ("redis.call('A') redis.pcall('A') local call = redis.call call('A')", 0),
+        ("local reply = redis.call('A') if redis.call('A') then end", 2),
+        ("return redis.call('A')", 1),
+        ("local _, reply = pcall(redis.call, 'A')", 1),
+    ] {
+        let (mut sandbox, mut host) = (sandbox(), Echo::default());
+        let function = sandbox.compile("@user_script", code.as_bytes()).unwrap();
+        run(&mut sandbox, function, &mut host);
+        assert_eq!(host.used_replies, expected, "{code}");
+    }
 }
