@@ -12,7 +12,7 @@ use std::mem;
 
 use base::{ShardId, Tick};
 
-use crate::message::{Client, Failure, Header, Id, Request, Response, Step, Then, Work};
+use crate::message::{Client, Failure, Header, Id, Locks, Request, Response, Step, Then, Work};
 use crate::participant::STALLED_MS;
 
 /// A coordinator's connections to the masters.
@@ -132,7 +132,7 @@ impl<L: Links> Attempt<L> {
             self.primary = Some((primary, self.links.now()));
         }
         let count = if work.regroup.is_some() { 1 } else { work.commands.len() };
-        let is_prepared = then == Then::Prepare;
+        let (is_prepared, prefixes) = (then == Then::Prepare, work.locks.prefixes.clone());
         let decides =
             matches!(then, Then::Commit { .. }) && self.parts.values().any(|it| it.has_written);
         let step = Step {
@@ -147,6 +147,10 @@ impl<L: Links> Attempt<L> {
             Some(Response::Done { replies, has_written }) if replies.len() == count => {
                 self.parts.insert(shard, Part { has_written, is_prepared });
                 Ok(replies)
+            }
+            // A response carries no prefixes.
+            Some(Response::Failed(Failure::Conflict(locks))) => {
+                Err(Failure::Conflict(Locks { prefixes, ..locks }))
             }
             Some(Response::Failed(failure)) => Err(failure),
             _ => {

@@ -11,6 +11,7 @@
 //!
 //! A *part* is the share of one shard in a transaction. `docs/design/transactions.md` explains why the protocol is right.
 
+mod bytes;
 pub mod coordinator;
 pub mod message;
 pub mod participant;

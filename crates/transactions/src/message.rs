@@ -1,7 +1,9 @@
 //! The requests and responses of `POLLUX TRANSACTION`, encoded with postcard.
 //!
-//! Invariant: postcard encodes by position, so a released type never changes. New variants go at the end.
+//! Invariant: postcard encodes by position, so a released type never changes. New variants go at the end,
+//! and new fields of a step go into `Trailer`.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -36,11 +38,31 @@ pub struct Locks {
     pub keys: BTreeSet<Vec<u8>>,
     /// The whole shard.
     pub all: bool,
+    /// All keys that begin like this, also missing keys. Each prefix has 1 to [`Locks::PREFIX_BYTES_MAX`] bytes.
+    /// These locks protect only reads, so the log does not need them.
+    #[serde(skip)]
+    pub prefixes: BTreeSet<Vec<u8>>,
 }
 
 impl Locks {
+    pub const PREFIX_BYTES_MAX: usize = 64;
+
+    /// Locks at least the keys that begin with `prefix`.
+    pub fn add_prefix(&mut self, prefix: &[u8]) {
+        match prefix.len().min(Locks::PREFIX_BYTES_MAX) {
+            0 => self.all = true,
+            length => _ = self.prefixes.insert(prefix[..length].to_vec()),
+        }
+    }
+
+    /// Whether the locks cover keys in all slots.
+    pub fn is_wide(&self) -> bool {
+        self.all || !self.prefixes.is_empty()
+    }
+
     pub fn add(&mut self, other: Locks) {
         self.keys.extend(other.keys);
+        self.prefixes.extend(other.prefixes);
         self.all |= other.all;
     }
 }
@@ -55,11 +77,15 @@ pub struct Header {
     pub routes: u64,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Command {
     pub db: u16,
     pub is_resp3: bool,
+    #[serde(with = "crate::bytes::list")]
     pub words: Vec<Vec<u8>>,
+    /// The command runs although the shard has reached `maxmemory`.
+    #[serde(skip)]
+    pub allows_oom: bool,
 }
 
 /// The work of one step at one shard.
@@ -82,7 +108,7 @@ pub enum Regroup {
     /// Removes the keys that get another slot, and changes the grouping. Replies with the encoded [`Dumps`].
     Export(KeyGroups, Range<usize>),
     /// Stores the keys of one dump.
-    Import(Vec<u8>),
+    Import(#[serde(with = "crate::bytes")] Vec<u8>),
 }
 
 impl Regroup {
@@ -154,16 +180,53 @@ pub enum Request {
     Abandon(Id),
 }
 
+/// The fields of a step that 0.4.0 lacks. They follow the request, where 0.4.0 ignores them.
+#[derive(Default, Serialize, Deserialize)]
+struct Trailer {
+    /// Replaces the lock of the whole shard, which the request has for 0.4.0.
+    prefixes: BTreeSet<Vec<u8>>,
+    allows_oom: Vec<bool>,
+}
+
 impl Request {
     pub fn encode(&self, number: usize) -> Vec<u8> {
-        encode(&Numbered { number, message: self })
+        let (mut message, mut trailer) = (Cow::Borrowed(self), Trailer::default());
+        if let Request::Step(step) = self {
+            let Work { locks, commands, .. } = &step.work;
+            trailer.allows_oom.extend(commands.iter().map(|it| it.allows_oom));
+            if locks.is_wide() && !locks.all {
+                let mut widened = step.clone();
+                widened.work.locks.all = true;
+                trailer.prefixes.clone_from(&locks.prefixes);
+                message = Cow::Owned(Request::Step(widened));
+            }
+        }
+        encode(&(Numbered { number, message }, trailer))
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Numbered<Request>> {
+        let (mut request, rest) = postcard::take_from_bytes::<Numbered<Request>>(bytes).ok()?;
+        if let Request::Step(Step { work, .. }) = &mut request.message
+            && let Some(Trailer { prefixes, allows_oom }) = decode(rest)
+        {
+            work.locks.all &= prefixes.is_empty();
+            work.locks.prefixes = prefixes;
+            for (command, allows_oom) in work.commands.iter_mut().zip(allows_oom) {
+                command.allows_oom = allows_oom;
+            }
+        }
+        Some(request)
     }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Response {
     /// One RESP reply for each command. `has_written` is about the whole part.
-    Done { replies: Vec<Vec<u8>>, has_written: bool },
+    Done {
+        #[serde(with = "crate::bytes::list")]
+        replies: Vec<Vec<u8>>,
+        has_written: bool,
+    },
     /// The step has not committed the transaction.
     Failed(Failure),
     /// One state for each transaction of the request.
@@ -205,4 +268,30 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reader_without_the_trailer_locks_the_whole_shard_for_a_prefix() {
+        let command =
+            Command { words: vec![b"ab".to_vec()], allows_oom: true, ..Command::default() };
+        assert_eq!(encode(&command), encode(&(0_u16, false, &command.words)));
+        let mut work = Work { commands: vec![command], ..Work::default() };
+        work.locks.add_prefix(b"cache:");
+        let header = Header { id: Id { issuer: 1, number: 2 }, primary: ShardId(0), routes: 1 };
+        let (client, then) = (Client::default(), Then::Continue);
+        let request =
+            Request::Step(Step { header, client, is_first: true, may_wait: true, work, then });
+        let facts = |request: Option<Numbered<Request>>| {
+            let Request::Step(Step { work, .. }) = request.unwrap().message else {
+                panic!("a step")
+            };
+            (work.locks.all, work.locks.prefixes.len(), work.commands[0].allows_oom)
+        };
+        assert_eq!(facts(Request::decode(&request.encode(0))), (false, 1, true));
+        assert_eq!(facts(decode(&request.encode(0))), (true, 0, false));
+    }
 }

@@ -61,19 +61,19 @@ pub fn admit(table: &mut Table, own: ShardId, step: &Step, now: Tick) -> Admissi
     if holder.is_some_and(|holder| table.idle_ms(holder, now) >= STALLED_MS) {
         return Admission::Fail(Failure::Unavailable);
     }
-    let is_paused = table.is_paused(Pause::Parts) && !locks.all
+    let is_paused = table.is_paused(Pause::Parts) && !locks.is_wide()
         || table.is_paused(Pause::Transactions) && primary == own;
     if holder.is_some() || step.is_first && is_paused {
         if !step.may_wait {
             return Admission::Fail(Failure::Conflict(locks.clone()));
         }
-        if locks.all {
+        if locks.is_wide() {
             // Otherwise a busy shard would never be free.
             table.pause(Pause::Parts, now.plus_ms(PAUSE_MS));
         }
         return Admission::Wait;
     }
-    if locks.all {
+    if locks.is_wide() {
         table.resume(Pause::Parts);
     }
     table.lock(step.header, locks, now).is_live = true;

@@ -14,7 +14,12 @@ use crate::message::{Header, Id, Locks, State};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Record {
     /// A step has written. The record is in the same atomic group as the step's effects.
-    Wrote { header: Header, locks: Locks, undo: Vec<u8> },
+    Wrote {
+        header: Header,
+        locks: Locks,
+        #[serde(with = "crate::bytes")]
+        undo: Vec<u8>,
+    },
     /// The part is over. If the part was aborted, the same group has the effects that undo the part.
     Ended(Id),
     /// The decision. This record also ends the part of the primary.
@@ -22,7 +27,11 @@ pub enum Record {
     /// The shard has ended its parts of these transactions, and will not ask for their decisions.
     Confirmed { shard: ShardId, ids: Vec<Id> },
     /// Follows `Wrote` in a global instance: the step's writes, which other regions get only after the commit.
-    Unshared { id: Id, redo: Vec<u8> },
+    Unshared {
+        id: Id,
+        #[serde(with = "crate::bytes")]
+        redo: Vec<u8>,
+    },
 }
 
 /// Which steps wait, so that the open parts come to an end.
@@ -53,6 +62,7 @@ pub(crate) struct Part {
 pub struct Table {
     pub(crate) parts: BTreeMap<Id, Part>,
     holders: HashMap<Vec<u8>, Id>,
+    prefix_holders: BTreeMap<Vec<u8>, Id>,
     /// The part that has locked the whole shard.
     holder_of_all: Option<Id>,
     /// Each committed transaction with the writers that have not confirmed it.
@@ -98,12 +108,30 @@ impl Table {
     /// The part that has locked the key.
     #[inline]
     pub fn holder(&self, key: &[u8]) -> Option<Id> {
-        self.has_parts().then(|| self.holder_of_all.or_else(|| self.holders.get(key).copied()))?
+        self.has_parts()
+            .then(|| self.holders.get(key).copied().or_else(|| self.wide_holder(key)))?
     }
 
-    /// A part that has locked any of the selected keys.
+    /// The part that has locked the whole shard, or a prefix of the name.
+    fn wide_holder(&self, name: &[u8]) -> Option<Id> {
+        if self.is_all_locked() || self.prefix_holders.is_empty() {
+            return self.holder_of_all;
+        }
+        let mut lengths = 1..=name.len().min(Locks::PREFIX_BYTES_MAX);
+        lengths.find_map(|length| self.prefix_holders.get(&name[..length]).copied())
+    }
+
+    /// The parts that have locked any key with this prefix.
+    fn holders_under(&self, prefix: &[u8]) -> impl Iterator<Item = Id> {
+        let locks = self.holders.iter().chain(&self.prefix_holders);
+        let inner = locks.filter(move |(name, _)| name.starts_with(prefix)).map(|(_, id)| *id);
+        self.wide_holder(prefix).into_iter().chain(inner)
+    }
+
+    /// A part that may have locked any of the selected keys.
     pub fn holder_of_any(&self, is_selected: impl Fn(&[u8]) -> bool) -> Option<Id> {
         self.holder_of_all
+            .or(self.prefix_holders.values().next().copied())
             .or_else(|| self.holders.iter().find(|(key, _)| is_selected(key)).map(|(_, id)| *id))
     }
 
@@ -115,10 +143,14 @@ impl Table {
     /// A part other than `own` that conflicts with these locks.
     pub fn conflict(&self, locks: &Locks, own: Option<Id>) -> Option<Id> {
         let is_other = |id: &Id| Some(*id) != own;
-        match locks.all {
-            true => self.parts.keys().copied().find(is_other),
-            false => locks.keys.iter().filter_map(|key| self.holder(key)).find(is_other),
+        let other = self.parts.keys().copied().find(is_other)?;
+        if locks.all {
+            return Some(other);
         }
+        // A script may scan under its own prefix many times.
+        let is_new = |prefix: &&Vec<u8>| self.wide_holder(prefix).is_none_or(|id| is_other(&id));
+        let under = locks.prefixes.iter().filter(is_new).flat_map(|it| self.holders_under(it));
+        locks.keys.iter().filter_map(|key| self.holder(key)).chain(under).find(is_other)
     }
 
     /// The time since the last step of a part, ms.
@@ -185,6 +217,7 @@ impl Table {
                 part.keys.push(key.clone());
             }
         }
+        self.prefix_holders.extend(locks.prefixes.iter().map(|it| (it.clone(), header.id)));
         if locks.all {
             self.holder_of_all = Some(header.id);
         }
@@ -196,6 +229,7 @@ impl Table {
         for key in &part.keys {
             self.holders.remove(key);
         }
+        self.prefix_holders.retain(|_, holder| *holder != id);
         self.holder_of_all.take_if(|holder| *holder == id);
         self.has_released = true;
         assert!(
@@ -250,5 +284,41 @@ impl Table {
         let mut table = Table { has_released: true, ..Table::default() };
         records.for_each(|record| table.apply(record, now));
         table
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A key, or a prefix and a star.
+    fn locks(name: &str) -> Locks {
+        let mut locks = Locks::default();
+        match name.strip_suffix('*') {
+            Some(prefix) => locks.add_prefix(prefix.as_bytes()),
+            None => _ = locks.keys.insert(name.into()),
+        }
+        locks
+    }
+
+    #[test]
+    fn locks_conflict_if_they_cover_a_common_key() {
+        let header = Header { id: Id { issuer: 1, number: 1 }, primary: ShardId(0), routes: 1 };
+        let overlapping = ["abc", "abc*", "ab*", "*"];
+        let pairs = overlapping.iter().flat_map(|a| overlapping.map(|b| (*a, b, true)));
+        for (a, b, conflicts) in pairs.chain([("a", "ab*", false), ("ab*", "ac*", false)]) {
+            for (held, wanted) in [(a, b), (b, a)] {
+                let mut table = Table::default();
+                table.lock(header, &locks(held), Tick(0));
+                assert_eq!(
+                    table.conflict(&locks(wanted), None).is_some(),
+                    conflicts,
+                    "{held} {wanted}"
+                );
+                assert_eq!(table.conflict(&locks(wanted), Some(header.id)), None);
+                table.remove(header.id);
+                assert_eq!(table.holder_of_any(|_| true), None);
+            }
+        }
     }
 }

@@ -63,7 +63,7 @@ impl participant::Shard for Shard {
 
 /// The only command: adds to a key, and replies with the sum.
 pub(crate) fn add(key: &[u8], amount: i64) -> Command {
-    Command { db: 0, is_resp3: false, words: vec![key.to_vec(), encode(&amount)] }
+    Command { words: vec![key.to_vec(), encode(&amount)], ..Command::default() }
 }
 
 impl Shard {
@@ -134,6 +134,7 @@ impl Shard {
     }
 }
 
+#[expect(clippy::large_enum_variant, reason = "most requests are steps")]
 enum Phase {
     Sent(Request),
     /// The response leaves when this many groups are replicated.
