@@ -52,6 +52,8 @@ pub struct Session {
     pub is_internal: bool,
     /// A proxy speaks for its clients (POLLUX SERVE).
     pub(crate) is_proxied: bool,
+    /// The link has met a slow lock, and its commands are skipped until `POLLUX REWIND`.
+    pub(crate) is_skipping: bool,
     /// Who proved with `POLLUX HELLO` to be part of the cluster, and the epoch that it knew.
     pub introduced: Option<(Peer, Epoch)>,
     /// CLIENT SETNAME; empty: none.
@@ -470,6 +472,7 @@ impl Clients {
             is_authenticated: false,
             is_internal: false,
             is_proxied: false,
+            is_skipping: false,
             introduced: None,
             name: Vec::new(),
             library_name: Vec::new(),

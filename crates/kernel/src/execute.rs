@@ -4,6 +4,7 @@
 //!   resolved? -> admitted? -> run -> group closed -> ready keys served -> requests carried out
 //! ```
 
+mod locks;
 mod region_calls;
 mod regroup;
 mod transactions;
@@ -78,8 +79,10 @@ impl ExecutionContext<'_> {
         args: &Args<'_>,
         slot: Option<Slot>,
     ) -> After {
-        if self.node.front.clients.get_mut(token).is_some_and(|session| session.is_internal) {
-            return self.perform_internal(token, args);
+        match self.node.front.clients.get_mut(token) {
+            Some(session) if session.is_internal => return self.perform_internal(token, args),
+            Some(session) if session.is_skipping => return self.skip(token, &resolved, args),
+            _ => {}
         }
         let Resolved::Known { spec, handler } = resolved else {
             if catalog::is_http(args.key(0)) {

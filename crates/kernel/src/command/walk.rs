@@ -121,6 +121,9 @@ fn walk(
         let mut visited = 0;
         let visit = |entry: &Entry| {
             visited += 1;
+            if keys.is_kept(entry.key()) {
+                return;
+            }
             if !is_alive(entry, now) {
                 due.push(Box::from(entry.key()));
             } else if is_wanted(entry) {
@@ -134,7 +137,10 @@ fn walk(
         // A step that does not change the short cursor must not be the last one: the scan would stand still.
         (next, if short_cursor(next) > short_cursor(scan.cursor) { visited } else { 0 })
     });
-    due.iter().for_each(|key| cx.keys.settle(key));
+    // A step may have locked only the keys that match.
+    if !cx.keys.runs_step() {
+        due.iter().for_each(|key| cx.keys.settle(key));
+    }
     (body, if cursor == 0 { end.map_or(0, Slot::cursor) } else { cursor })
 }
 
@@ -146,6 +152,7 @@ fn keys(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     // `for_each` makes plain loops of the nested iterators, and `collect` does not.
     let mut found = Vec::new();
     cx.keys.iter_seen(cx.keys.db()).filter(is_wanted).for_each(|entry| found.push(entry));
+    found.retain(|entry| !cx.keys.is_kept(entry.key()));
     cx.reply.array(found.len());
     for entry in found {
         cx.reply.bulk(entry.key());
@@ -158,11 +165,14 @@ fn randomkey(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     let (number, now) = (cx.keys.db(), cx.keys.expiry_now());
     for _ in 0..DRAWS_MAX {
         let Some(entry) = cx.keys.draw_seen(number) else { break };
-        if is_alive(entry, now) {
-            cx.reply.bulk(entry.key());
+        let (key, is_alive) = (entry.key().to_vec(), is_alive(entry, now));
+        if cx.keys.is_kept(&key) {
+            continue;
+        }
+        if is_alive {
+            cx.reply.bulk(&key);
             return Ok(());
         }
-        let key = entry.key().to_vec();
         cx.keys.settle(&key);
     }
     cx.reply.null();

@@ -1,4 +1,4 @@
-//! Transactions over shards, as the executor sees them: the requests of coordinators, and commands that meet locks.
+//! Transactions over shards, as the executor sees them: the requests of coordinators, and trials.
 
 use std::collections::HashSet;
 use std::mem;
@@ -8,12 +8,11 @@ use catalog::{CommandSpec, Property};
 use net::{Address, Token};
 use protocol::Verb;
 use protocol::handshake::Peer;
-use transactions::Pause;
 use transactions::message::{
-    Command, Failure, Id, Locks, NEEDS_TRANSACTION, Numbered, Regroup, Request, Response, Step,
-    Then, decode, encode,
+    Command, Failure, Id, NEEDS_TRANSACTION, Numbered, Regroup, Request, Response, Step, Then,
+    encode,
 };
-use transactions::participant::{self, Admission, PAUSE_MS};
+use transactions::participant::{self, Admission};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::{After, ExecutionContext};
@@ -23,21 +22,19 @@ use crate::command::table::{self, Resolved};
 use crate::command::transaction::{has_watch_changed, run_queued};
 use crate::command::{Args, CmdResult, CommandContext, Handler, NodeContext, Queued, Stop};
 use crate::eviction::Room;
-use crate::keyspace::{Keyspace, add_locks};
+use crate::keyspace::Keyspace;
 use crate::node::transactions::{Caller, HeldResponse, RegroupRound, WaitingStep};
 use crate::script::run::call_handler;
-use crate::sharding::{NOT_SERVED, Standing};
+use crate::sharding::Standing;
 use crate::tracking::Current;
 use crate::write_gate::{self, Write};
 
-/// A command waits for a lock until the holder has been idle for this long, ms. A waiting command stops its whole link.
-const LOCK_PATIENCE_MS: u64 = 5_000;
 /// A step waits for this long, ms. A coordinator closes its connection after twice that time without a response.
 const STEP_PATIENCE_MS: u64 = 5_000;
 
 const IN_GLOBAL: &str = "CROSSSLOT A global instance has transactions over several shards only when all hosts run 0.5.0 or later";
-const TOO_LARGE: &str = "ERR A transaction over several shards can remove or overwrite at most 64 MiB in each shard. \
-                         Nothing was changed";
+const TOO_LARGE: &str = "ERR A transaction over several shards can remove or overwrite at most 256 MiB of \
+                         elements and small keys in each shard. Nothing was changed";
 const UNKNOWN: &str = "ERR A shard does not know a command of this transaction";
 
 impl ExecutionContext<'_> {
@@ -63,28 +60,6 @@ impl ExecutionContext<'_> {
         } else {
             None
         }
-    }
-
-    #[cold]
-    fn await_locks(
-        &mut self,
-        token: Token,
-        spec: &'static CommandSpec,
-        args: &Args<'_>,
-    ) -> Option<After> {
-        let mut locks = Locks::default();
-        add_locks(&mut locks, spec, args, false);
-        for command in queue(spec, self.node.front.clients.get(token)?) {
-            add_locks(&mut locks, command.spec, &command.args(), true);
-        }
-        let (table, now) = (&mut self.keys.transactions.table, monotonic_clock());
-        if table.idle_ms(table.conflict(&locks, None)?, now) >= LOCK_PATIENCE_MS {
-            return Some(self.redirect(token, spec, args, &NOT_SERVED));
-        }
-        if locks.all {
-            table.pause(Pause::Parts, now.plus_ms(PAUSE_MS));
-        }
-        Some(After::HeldForKey)
     }
 
     /// Sends a client to another node. A proxy also gets the grouping, so that its retry goes to the right shard.
@@ -127,7 +102,7 @@ impl ExecutionContext<'_> {
         if args.len() != 3 || !args.is(0, Verb::COMMAND) || !args.is(1, Verb::Transaction.name()) {
             return None;
         }
-        match (self.node.front.clients.get(token)?.introduced?.0, decode(args.key(2))?) {
+        match (self.node.front.clients.get(token)?.introduced?.0, Request::decode(args.key(2))?) {
             (Peer::Proxy(_), request)
             | (Peer::Node(_), request @ Numbered { message: Request::Status(_), .. }) => {
                 Some(request)
@@ -265,7 +240,7 @@ impl ExecutionContext<'_> {
         let is_settled =
             sharding.routes().version <= step.header.routes && self.keys.taking.is_none();
         let has_user = self.node.front.acl.user(&step.client.user).is_some();
-        if !has_keys || !has_user || locks.all && !is_settled || sharding.is_handing_over() {
+        if !has_keys || !has_user || locks.is_wide() && !is_settled || sharding.is_handing_over() {
             return Admission::Fail(Failure::Unavailable);
         }
         if step.may_wait && self.keys.transactions.table.has_released() {
@@ -284,7 +259,8 @@ impl ExecutionContext<'_> {
         let id = step.header.id;
         if step.is_first && step.work.regroup.is_some() {
             let now = monotonic_clock();
-            self.node.participant.round = Some(RegroupRound { id, began: now, ended: now });
+            self.node.participant.round =
+                Some(RegroupRound { id, began: now, ended: now, freed_bytes: 0 });
         }
         self.node.participant.coordinators.insert(id, token);
         self.node.is_full = self.make_room() == Room::None;
@@ -316,7 +292,7 @@ impl ExecutionContext<'_> {
         if let Some(address) = own_address {
             session.peer = address;
         }
-        let (written, now) = (self.keys.end_step(id), monotonic_clock());
+        let (written, now) = (self.keys.end_step(id, &mut step.work.locks), monotonic_clock());
         let is_final = step.then != Then::Continue;
         let result = participant::finish(self.keys, step, replies, written, now);
         let op = self.keys.end_command();
@@ -349,8 +325,12 @@ impl ExecutionContext<'_> {
     ) -> Result<Vec<u8>, Failure> {
         let queued = prepare(self.keys, session, command)?;
         if let Some(write) = Write::of(queued.spec, &queued.args(), command.db)
-            && let Some(refusal) =
-                write.refusal(write_gate::Caller::Step, self.node, self.keys, monotonic_clock())
+            && let Some(refusal) = (Write { allows_oom: command.allows_oom, ..write }).refusal(
+                write_gate::Caller::Step,
+                self.node,
+                self.keys,
+                monotonic_clock(),
+            )
         {
             return Err(Failure::Refused(refusal.to_string()));
         }
@@ -396,7 +376,10 @@ impl ExecutionContext<'_> {
 }
 
 /// The commands that EXEC would run. Nothing for any other command.
-fn queue<'s>(spec: &CommandSpec, session: &'s Session) -> impl Iterator<Item = &'s Queued> {
+pub(super) fn queue<'s>(
+    spec: &CommandSpec,
+    session: &'s Session,
+) -> impl Iterator<Item = &'s Queued> {
     session
         .transaction
         .as_ref()

@@ -9,19 +9,20 @@ use std::ops::Range;
 
 use base::{Grouping, KeyGroups, ShardId, Slot, UnixMs};
 use store::{Db, unfold};
-use transactions::message::{Dumps, Failure, Id};
+use transactions::message::{Dumps, Failure, Id, Locks};
 use transactions::participant::Shard as _;
 use wire::effect::{Effect, shifted};
 use wire::record::Flags;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 use super::Keyspace;
-use super::tentative::UNDO_BYTES_MAX;
 use crate::clock::shift_ms;
 
 /// The work of all shards in one round, unless one plain slot needs more. All clients wait meanwhile.
 const ROUND_SCANNED_KEYS: usize = 50_000;
 const ROUND_MOVED_BYTES: usize = 1 << 20;
+/// The most bytes that a round moves from one shard to another.
+const DUMP_BYTES_MAX: usize = 64 << 20;
 /// A round that must search a large group moves this much more for each searched key. That bounds the number of such searches.
 const BYTES_PER_SEARCHED_KEY: usize = 16;
 /// Moving a key takes about as long as moving this many bytes of its value.
@@ -32,7 +33,7 @@ const SLOT_KEYS_MAX: usize = 2_000_000;
 const SAMPLES: usize = 64;
 
 fn too_large() -> Failure {
-    let limit = UNDO_BYTES_MAX >> 20;
+    let limit = DUMP_BYTES_MAX >> 20;
     Failure::Refused(format!(
         "a key that must move is larger than {limit} MiB. Trim or delete that key"
     ))
@@ -76,7 +77,7 @@ impl Keyspace {
         let moved = self.export_regrouped(&next, |_| Some(ShardId(0))).and_then(|dumps| {
             dumps.iter().try_for_each(|(_, dump)| self.import_regrouped(dump, |_| false))
         });
-        let written = self.end_step(id);
+        let written = self.end_step(id, &mut Locks::default());
         if moved.is_err() {
             self.undo(&written.undo);
         }
@@ -111,12 +112,12 @@ impl Keyspace {
             bytes[Slot::of(entry.key()).index() - start] +=
                 KEY_COST_BYTES + Db::usage_of(entry, SAMPLES);
         });
-        if bytes[0] > UNDO_BYTES_MAX {
+        if bytes[0] > DUMP_BYTES_MAX {
             return Err(too_large());
         }
         let budget = (ROUND_MOVED_BYTES / shards)
             .max(BYTES_PER_SEARCHED_KEY * self.count_in(&searched))
-            .min(UNDO_BYTES_MAX / 4);
+            .min(DUMP_BYTES_MAX / 4);
         Ok(Some(start..start + affordable(bytes.into_iter(), budget)))
     }
 
@@ -128,6 +129,7 @@ impl Keyspace {
         next: &Grouping,
         shard_of: impl Fn(Slot) -> Option<ShardId>,
     ) -> Result<Dumps, Failure> {
+        self.note_regrouping();
         let (mut keys, mut dumps) = (Vec::new(), BTreeMap::<ShardId, Vec<u8>>::new());
         self.store.for_each_regrouped(next, |db, entry| keys.push((db, entry.key().to_vec())));
         for (db, key) in &keys {
@@ -150,7 +152,7 @@ impl Keyspace {
         let (entry, mut encoded) =
             (self.store.db(db).get(key).expect("the key was found"), Vec::new());
         let mut put = |effect: Effect<'_>| {
-            if dump.len() <= UNDO_BYTES_MAX {
+            if dump.len() <= DUMP_BYTES_MAX {
                 encoded.clear();
                 effect.encode(&mut encoded);
                 put_u64(dump, db.into());
@@ -159,7 +161,7 @@ impl Keyspace {
         };
         put(Effect::Delete { key });
         unfold(key, entry.value(), entry.expiry(), &mut put);
-        if dump.len() > UNDO_BYTES_MAX { Err(too_large()) } else { Ok(()) }
+        if dump.len() > DUMP_BYTES_MAX { Err(too_large()) } else { Ok(()) }
     }
 
     /// Stores the keys of a dump. `is_outdated`: another shard has taken the writes to this key since this shard's archive ended.
@@ -193,7 +195,7 @@ impl Keyspace {
                     }
                 }
                 _ if is_kept => {}
-                effect => self.put_down_after_delete(db, &shifted(effect, shift_ms)),
+                effect => _ = self.put_down(db, &shifted(effect, shift_ms), Flags::NONE),
             }
         }
         Some(())

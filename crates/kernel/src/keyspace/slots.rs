@@ -83,6 +83,7 @@ impl Keyspace {
     pub(crate) fn count_seen(&self, db: u16) -> usize {
         let db = self.store.db(db);
         self.served.as_ref().map_or_else(|| db.len(), |served| db.len_in(served))
+            - self.count_kept(db)
     }
 
     /// Seen keys with a deadline.

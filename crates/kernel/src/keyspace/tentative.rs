@@ -9,7 +9,9 @@
 //! - Only the steps of its holder change a locked key. The key neither expires nor is evicted.
 //! - Messages and keyspace events are published only when the writes are final.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod kept;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
 
 use base::UnixMs;
@@ -27,7 +29,8 @@ use super::notify::Notice;
 use crate::clock::monotonic_clock;
 
 /// The most undo data, redo data and deferred messages of a trial, or of a transaction at one shard (bytes).
-pub(super) const UNDO_BYTES_MAX: usize = 64 << 20;
+/// An abort is one atomic group of the log, whose size has a bound. [Kept values](kept) do not count.
+const UNDO_BYTES_MAX: usize = 256 << 20;
 /// Beyond that bound, an effect with at most this much undo data still runs (bytes). A command relies on finding the elements
 /// that it has added.
 const SMALL_UNDO_BYTES: usize = 4 << 10;
@@ -46,17 +49,19 @@ pub(crate) enum Deferred {
 }
 
 /// The master's own state of a part or a trial.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Pending {
     /// Keys expire by this time in all steps, as in a transaction at one shard.
     began: UnixMs,
     deferred: Vec<Deferred>,
     /// Counts towards [`UNDO_BYTES_MAX`].
     bytes: usize,
+    /// The keys that the undo data restores as a whole, each with its database. Their further changes need no inverse.
+    covered: HashMap<Box<[u8]>, u16>,
 }
 
 /// The running step or trial.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Recording {
     /// `None`: a trial.
     part: Option<Id>,
@@ -70,9 +75,22 @@ pub(super) struct Recording {
     redo: Vec<u8>,
     /// The writes will be undone, so further effects do not matter.
     has_failed: bool,
+    /// The hidden names of the values that this step has kept.
+    kept: Vec<Vec<u8>>,
+    truncations: usize,
+    /// The step changes the grouping, so a hidden key could end in a wrong slot.
+    is_regrouping: bool,
 }
 
 impl Recording {
+    /// Appends an effect to the newest inverse.
+    fn push(&mut self, db: u16, effect: &Effect<'_>, scratch: &mut Vec<u8>) {
+        scratch.clear();
+        effect.encode(scratch);
+        put_u64(&mut self.undo, u64::from(db));
+        put_bytes(&mut self.undo, scratch);
+    }
+
     /// The undo data, in the order in which it is applied.
     fn undo(&self) -> Vec<u8> {
         let (mut undo, mut end) = (Vec::with_capacity(self.undo.len()), self.undo.len());
@@ -89,6 +107,8 @@ pub(crate) struct Transactions {
     /// `cross-slot-transactions atomic`
     pub(crate) is_atomic: bool,
     pending: BTreeMap<Id, Pending>,
+    /// The hidden names of all kept values. A replica has these names too.
+    kept: BTreeSet<Vec<u8>>,
     /// Messages and events of writes that have become final.
     pub(crate) outbox: Vec<Deferred>,
     /// Keys, with their databases, for which blocked clients were not served because of a lock.
@@ -134,11 +154,9 @@ impl Keyspace {
     /// Begins a step of `part`, or a trial.
     pub(crate) fn begin_recording(&mut self, part: Option<Id>) {
         let known = part.and_then(|id| self.transactions.pending.remove(&id));
-        let pending = known.unwrap_or(Pending { began: self.now, deferred: Vec::new(), bytes: 0 });
+        let pending = known.unwrap_or_else(|| Pending { began: self.now, ..Pending::default() });
         let now = mem::replace(&mut self.now, pending.began);
-        let (undo, starts, redo) = Default::default();
-        self.recording =
-            Some(Box::new(Recording { part, pending, now, undo, starts, redo, has_failed: false }));
+        self.recording = Some(Box::new(Recording { part, pending, now, ..Recording::default() }));
     }
 
     /// Whether the running step has exceeded [`UNDO_BYTES_MAX`]. Its transaction must abort.
@@ -146,11 +164,12 @@ impl Keyspace {
         self.recording.as_ref().is_some_and(|it| it.pending.bytes > UNDO_BYTES_MAX)
     }
 
-    /// Ends a step, and returns its writes.
-    pub(crate) fn end_step(&mut self, id: Id) -> participant::Written {
+    /// Ends a step, and returns its writes. Adds the hidden keys of the step to its locks.
+    pub(crate) fn end_step(&mut self, id: Id, locks: &mut Locks) -> participant::Written {
         let recording = self.recording.take().expect("a step runs");
         let undo = recording.undo();
         self.now = recording.now;
+        locks.keys.extend(recording.kept);
         self.transactions.pending.insert(id, recording.pending);
         participant::Written { undo, redo: recording.redo }
     }
@@ -171,13 +190,14 @@ impl Keyspace {
         let Some(mut recording) = self.recording.take() else { return true };
         if recording.has_failed {
             participant::Shard::undo(self, &recording.undo());
-            return false;
+        } else {
+            if !recording.redo.is_empty() {
+                self.redo_with_stamps(&[recording.undo()], &recording.redo);
+            }
+            self.transactions.outbox.append(&mut recording.pending.deferred);
         }
-        if !recording.redo.is_empty() {
-            self.redo_with_stamps(&[recording.undo()], &recording.redo);
-        }
-        self.transactions.outbox.append(&mut recording.pending.deferred);
-        true
+        self.delete_kept(None);
+        !recording.has_failed
     }
 
     /// Counts bytes towards the bound. A trial beyond the bound ends, and its script continues without undo data.
@@ -216,17 +236,18 @@ impl Keyspace {
     /// Records the inverse of an effect. Returns `false` if the effect must not be applied, because it could not be undone.
     #[cold]
     pub(super) fn record_undo(&mut self, db: u16, effect: &Effect<'_>) -> bool {
-        let Some(recording) = self.recording.as_deref_mut().filter(|it| !it.has_failed) else {
+        if self.has_trial_failed() {
             return false;
-        };
+        }
+        if self.avoid_copy(db, effect) {
+            return true;
+        }
+        let Some(recording) = self.recording.as_deref_mut() else { return false };
         let room = UNDO_BYTES_MAX.saturating_sub(recording.pending.bytes).max(SMALL_UNDO_BYTES);
         let (start, mut encoded) = (recording.undo.len(), Vec::new());
         store::undo(&self.store, db, effect, &mut |db, inverse| {
             if recording.undo.len() - start <= room {
-                encoded.clear();
-                inverse.encode(&mut encoded);
-                put_u64(&mut recording.undo, u64::from(db));
-                put_bytes(&mut recording.undo, &encoded);
+                recording.push(db, &inverse, &mut encoded);
             }
         });
         let bytes = recording.undo.len() - start;
@@ -282,12 +303,7 @@ impl Keyspace {
         outcome
     }
 
-    /// Applies an effect on a key that the running step has deleted. The inverse of that deletion also undoes this effect.
-    pub(super) fn put_down_after_delete(&mut self, db: u16, effect: &Effect<'_>) {
-        self.without_recording(|keys| keys.put_down(db, effect, Flags::NONE));
-    }
-
-    /// Sends these streams to Redis replicas. An insertion is translated as a RESTORE of its stream.
+    /// Sends these values to Redis replicas. An insertion into a stream is translated as a RESTORE of its key.
     fn send_whole(&mut self, streams: BTreeSet<(u16, &[u8])>) {
         for (db, key) in streams {
             let (effect, times) =
@@ -299,7 +315,10 @@ impl Keyspace {
     #[cold]
     pub(super) fn replay_transaction(&mut self, bytes: &[u8]) {
         match decode(bytes) {
-            Some(record) => self.transactions.table.apply(record, monotonic_clock()),
+            Some(record) => {
+                self.transactions.replay_kept(&record);
+                self.transactions.table.apply(record, monotonic_clock());
+            }
             None => tracing::error!("the record of a transaction cannot be read"),
         }
     }
@@ -312,6 +331,7 @@ impl Keyspace {
     /// Replaces all transactions by these records.
     pub(crate) fn read_transactions(&mut self, records: &[Vec<u8>]) {
         self.transactions.pending.clear();
+        self.transactions.kept.clear();
         self.transactions.table = Table::of(std::iter::empty(), monotonic_clock());
         for record in records {
             self.replay_transaction(record);
@@ -346,8 +366,10 @@ impl participant::Shard for Keyspace {
                 }
                 _ => {}
             }
-            self.stream.mute(effect.only_key().is_some_and(|key| streams.contains(&(db, key))));
-            self.apply_in(db, &effect, Flags::NONE);
+            let is_muted = |key| streams.contains(&(db, key)) || self.is_kept(key);
+            let is_muted = effect.only_key().is_some_and(is_muted);
+            self.stream.mute(is_muted);
+            self.apply_inverse(db, &effect);
             self.stream.mute(false);
         }
         self.send_whole(streams);
@@ -359,6 +381,7 @@ impl participant::Shard for Keyspace {
     }
 
     fn ended(&mut self, id: Id, is_committed: bool) {
+        self.delete_kept(Some(id));
         if let Some(pending) = self.transactions.pending.remove(&id).filter(|_| is_committed) {
             self.transactions.outbox.extend(pending.deferred);
         }

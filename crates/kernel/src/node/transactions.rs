@@ -56,6 +56,8 @@ pub(crate) struct RegroupRound {
     pub(crate) id: Id,
     pub(crate) began: Tick,
     pub(crate) ended: Tick,
+    /// The bytes that the shard has exported in this round, less the bytes that it has imported.
+    pub(crate) freed_bytes: i64,
 }
 
 impl RegroupRound {
@@ -136,12 +138,13 @@ impl Node {
                 front.close(held.token);
                 return false;
             }
-            let Some(output) = front.net.output(held.token) else { return false };
             is_replicated = is_replicated && role.is_held_by_set(held.op);
             if !is_replicated {
                 role.note_waiting(now);
                 return true;
             }
+            // Asking for an output queues a write, so an earlier call would keep the executor awake.
+            let Some(output) = front.net.output(held.token) else { return false };
             ReplyWriter::new(output.chunk(), Protocol::Resp2).bulk(&held.bytes);
             front.touch(held.token);
             false

@@ -40,6 +40,7 @@ const PATIENCE: Duration = Duration::from_millis(1);
 /// Room with which the reply of a script begins: most need no more.
 const REPLY_BYTES: usize = 256;
 
+const TRIAL_FAILED: Refused = Refused::Killed("The script needs a transaction");
 const LOCKED: ErrorReply = ErrorReply::new(
     "ERR A key that the script did not declare is locked by a transaction over several shards",
 );
@@ -149,10 +150,11 @@ fn describe(cx: &mut NodeContext<'_>, call: &Call<'_>, is_read_only: bool) {
         Kind::Function => scripts.functions.library_of(name).and_then(|it| libraries.get(it)),
     };
     let reply = &mut cx.command.reply;
-    reply.array(3);
+    reply.array(4);
     reply.bulk(name);
     reply.bulk(code.expect("the script was just found"));
     reply.integer(i64::from(is_read_only));
+    reply.integer(i64::from(call.flags.is_some_and(|flags| flags.has(ScriptFlag::AllowOom))));
 }
 
 /// Why the script may not run in this way. Whether it may run now was asked before, with what it declares; those that
@@ -254,6 +256,18 @@ impl Run<'_, '_> {
         let refusal = refusal.or_else(|| keys.is_locked(spec, args).then_some(LOCKED))?;
         keys.fail_trial();
         Some(refusal)
+    }
+
+    /// Whether a trial publishes to a channel whose subscribers only another shard can count.
+    fn lacks_subscribers(&self, spec: &CommandSpec, args: &Args<'_>) -> bool {
+        spec.is(Property::Publishes)
+            && self.cx.command.keys.is_tentative()
+            && self
+                .cx
+                .node
+                .sharding
+                .as_ref()
+                .is_some_and(|it| it.home_elsewhere(args.key(1)).is_some())
     }
 
     /// Runs one command and counts it.
@@ -374,6 +388,10 @@ impl Host for Run<'_, '_> {
         let outcome = match table::resolve(&args) {
             Resolved::Known { spec, handler } => {
                 match self.refuse(spec, &args).or_else(|| self.refuse_slot(spec, &args)) {
+                    None if words.is_reply_used && self.lacks_subscribers(spec, &args) => {
+                        self.cx.command.keys.fail_trial();
+                        return Err(TRIAL_FAILED);
+                    }
                     None => {
                         self.running().has_written |= spec.has(Flag::Write);
                         self.perform(spec, handler, &args, reply);
@@ -386,7 +404,7 @@ impl Host for Run<'_, '_> {
                         Ok(())
                     }
                     Some(_) if self.cx.command.keys.has_trial_failed() => {
-                        return Err(Refused::Killed("The script needs a transaction"));
+                        return Err(TRIAL_FAILED);
                     }
                     Some(refusal) => Err((Some(spec), refusal)),
                 }

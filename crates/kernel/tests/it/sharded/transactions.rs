@@ -2,6 +2,7 @@
 
 use base::ShardId;
 use protocol::Verb;
+use protocol::proxied::Note;
 use testkit::client::Client;
 use testkit::wait::until;
 use transactions::message::{
@@ -18,7 +19,7 @@ pub(crate) fn step(number: u64, primary: u32, lines: &[&str], then: Then) -> Req
     for line in lines {
         let words: Vec<Vec<u8>> = line.split(' ').map(Vec::from).collect();
         work.locks.keys.insert(words[1].clone());
-        work.commands.push(Command { db: 0, is_resp3: false, words });
+        work.commands.push(Command { words, ..Command::default() });
     }
     let header = Header { id: id(number), primary: ShardId(primary), routes: 1 };
     Request::Step(Step {
@@ -216,4 +217,49 @@ fn a_planned_failover_refuses_a_commit_at_once() {
     let response =
         send(&mut link, &step(1, 0, &["SET bar new"], Then::Commit { writers: vec![ShardId(1)] }));
     assert!(matches!(response, Response::Failed(Failure::Unavailable)), "{response:?}");
+}
+
+#[test]
+fn a_successor_restores_or_deletes_the_large_values_that_a_part_has_kept() {
+    let ((dir, node, mut agent), here) = (one_node(), free_endpoint());
+    let routes = shards("0-8191", &[at(1, here)], "8192-16383");
+    tell(&mut agent, 1, routes.clone());
+    let (mut client, mut link) = (agent.make_master(1, here, LONG_MS), node.proxy());
+    for key in ["bar", "{bar}log", "hello"] {
+        client.say(&format!("SETRANGE {key} 999999 x"));
+        client.say(&format!("EXPIRE {key} 1000"));
+    }
+    let lines = ["DEL bar", "RPUSH bar 1 2", "LPOP bar", "APPEND {bar}log 1", "DEL {bar}log"];
+    send(&mut link, &step(1, 1, &lines, Then::Prepare));
+    check(&mut client, &[("SAVE", "OK")]);
+    send(&mut link, &step(2, 1, &["SET hello new KEEPTTL"], Then::Prepare));
+
+    let node: Node = node.restart(dir.path());
+    let mut agent = node.agent();
+    tell(&mut agent, 1, routes);
+    let (mut client, mut link) = (agent.make_master(2, here, LONG_MS), node.proxy());
+    check(&mut client, &[("DBSIZE", "Integer(2)"), ("KEYS pollux*", "Array([])")]);
+    send(&mut link, &Request::End { id: id(1), is_committed: false });
+    send(&mut link, &Request::End { id: id(2), is_committed: true });
+    for (key, length) in [("bar", 1_000_000), ("{bar}log", 1_000_000), ("hello", 3)] {
+        let (strlen, persist) = (format!("STRLEN {key}"), format!("PERSIST {key}"));
+        check(&mut client, &[(&strlen, &format!("Integer({length})")), (&persist, "Integer(1)")]);
+    }
+    check(&mut client, &[("DBSIZE", "Integer(3)")]);
+}
+
+#[test]
+fn a_shared_link_gets_its_requests_back_at_a_slow_lock() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let (_client, mut link, mut shared) =
+        (agent.make_master(1, here, LONG_MS), node.proxy(), node.proxy());
+    check(&mut shared, &[("POLLUX NOTES SHARED", "OK"), ("POLLUX SERVE default 0 2", "OK")]);
+    check(&mut shared, &[("MULTI", "OK"), ("INCR bar", "QUEUED")]);
+    send(&mut link, &step(1, 1, &["SET bar 1"], Then::Prepare));
+    assert_eq!(shared.call_raw(&[b"EXEC"]).unwrap().1, Note::Locked.encode());
+    shared.ask_all(&["INCR hello", "GET bar"]);
+    let skipped = shared.call_raw(&[b"POLLUX", b"REWIND"]).unwrap().1;
+    assert_eq!(skipped, Note::Skipped(vec![1, 0, 1]).encode());
+    check(&mut shared, &[("INCR hello", "Integer(1)")]);
 }
