@@ -13,6 +13,8 @@ use crate::link::LinkId;
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
     pub(crate) queue: Vec<Queued>,
+    /// The positions in `queue` of the commands that run beside the transaction, such as CLIENT SETNAME.
+    pub(crate) beside: BTreeSet<usize>,
     /// The total length of the queued requests.
     pub(crate) bytes: usize,
     /// The slot of the keys so far.

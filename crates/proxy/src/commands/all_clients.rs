@@ -1,4 +1,4 @@
-//! The subcommands of CLIENT that concern other clients: LIST, KILL, UNBLOCK, PAUSE and UNPAUSE.
+//! The commands that concern other clients: CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE, SCRIPT KILL and FUNCTION KILL.
 //!
 //! ```text
 //!   the caller's worker --+--> the workers of this proxy -----------------------+--> one reply
@@ -19,7 +19,7 @@ use crate::link::queue::Recipient;
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::relay::Relay;
 use crate::request::Request;
-use crate::request::clients_reply::ClientsReply;
+use crate::request::clients_reply::{ClientsReply, count_line};
 
 #[derive(Debug)]
 pub(crate) enum ClientCommand {
@@ -30,6 +30,9 @@ pub(crate) enum ClientCommand {
     },
     /// `None`: CLIENT UNPAUSE.
     Pause(Option<Pause>),
+    KillScripts {
+        is_function: bool,
+    },
 }
 
 impl ClientCommand {
@@ -51,6 +54,8 @@ impl ClientCommand {
             }
             "client|pause" => ClientCommand::Pause(Some(pause::parse(args, hub.now_ms())?)),
             "client|unpause" => ClientCommand::Pause(None),
+            "script|kill" => ClientCommand::KillScripts { is_function: false },
+            "function|kill" => ClientCommand::KillScripts { is_function: true },
             _ => return Err(ErrorReply::SYNTAX),
         })
     }
@@ -72,6 +77,9 @@ impl ClientCommand {
                 }
                 None => hub.reply(to, Vec::new()),
             },
+            ClientCommand::KillScripts { is_function } => {
+                hub.reply(to, count_line(hub.busy_scripts.kill(is_function)));
+            }
             ClientCommand::Pause(pause) => {
                 pause::apply(hub, pause);
                 hub.reply(to, Vec::new());
@@ -80,7 +88,12 @@ impl ClientCommand {
     }
 }
 
-pub(super) fn perform(relay: &mut Relay, token: Token, spec: &CommandSpec, request: &Request<'_>) {
+pub(super) fn perform(
+    relay: &mut Relay,
+    token: Token,
+    spec: &'static CommandSpec,
+    request: &Request<'_>,
+) {
     if !relay.clients.begins_alone(token, request) {
         return;
     }
@@ -97,12 +110,22 @@ pub(super) fn perform(relay: &mut Relay, token: Token, spec: &CommandSpec, reque
         ClientCommand::Filter(_) => (ClientsReply::Listed(client.session.protocol), None),
         ClientCommand::Unblock { id, .. } => (ClientsReply::Unblocked, hub.other_proxy_of(*id)),
         ClientCommand::Pause(_) => (ClientsReply::Paused, None),
+        ClientCommand::KillScripts { .. } => (ClientsReply::ScriptsKilled, None),
     };
     let asks_others =
         target.is_some() || reply != ClientsReply::Unblocked && hub.others().proxies > 0;
     let (to, profile, own) = (client.begin(), client.profile, command.parts(&hub));
-    let reply_to =
-        open(relay, to, profile, Plan::ClientsReply(reply), own + usize::from(asks_others));
+    let asks_shards = reply == ClientsReply::ScriptsKilled;
+    let parts = own + usize::from(asks_others) + usize::from(asks_shards);
+    let reply_to = open(relay, to, profile, Plan::ClientsReply(reply), parts);
+    if asks_shards && let ReplyTo::Part { gather, part, .. } = reply_to(parts - 1) {
+        let options = PartOptions {
+            only_reads: false,
+            dedicated_to: Some(token),
+            since_ms: relay.env.now_ms,
+        };
+        relay.divide(Recipient::Part { gather, part }, profile, options, spec, request);
+    }
     (0..own).for_each(|part| command.begin(&hub, part, reply_to(part)));
     if asks_others {
         let (to, request) = (reply_to(own), request.bytes.to_vec());

@@ -5,7 +5,8 @@ use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol};
 
 use super::{
-    atomic, cached, connection, forward, one_shard, order, scripting, tracking, transaction,
+    all_clients, atomic, cached, connection, forward, one_shard, order, scripting, sequence,
+    tracking, transaction,
 };
 use crate::hub::Pause;
 use crate::link::positions::RequestKind;
@@ -32,6 +33,7 @@ pub(crate) fn perform(relay: &mut Relay, token: Token, request: &Request<'_>) {
     client.session.last_command = Some(spec);
     client.session.commands += 1;
     let is_plain = client.is_plain() && relay.env.pause.is_none();
+    let has_batch = client.flow.batch.is_some();
     if spec.group == Group::Scripting && !scripting::prepare(relay, token, spec, request) {
         return;
     }
@@ -42,6 +44,9 @@ pub(crate) fn perform(relay: &mut Relay, token: Token, request: &Request<'_>) {
         return;
     }
     if relay.router.map.is_changing() && !may_follow(relay, token, spec, request) {
+        return;
+    }
+    if has_batch && !order::may_overtake_batch(relay, token, spec, request) {
         return;
     }
     let dispatch = relay.router.dispatch.of(spec);
@@ -74,6 +79,9 @@ fn perform_other(
     }
     let error = match dispatch {
         Dispatch::Here => return connection::perform_here(relay, token, spec, request),
+        Dispatch::Session if spec.is(Property::Exec) && sequence::is_needed(relay, token) => {
+            return sequence::exec(relay, token, spec, request, perform_other);
+        }
         Dispatch::Session => return connection::perform_session(relay, token, spec, request),
         Dispatch::NoCluster => NO_CLUSTER,
         Dispatch::Refused(text) => ErrorReply::new(text),
@@ -84,6 +92,9 @@ fn perform_other(
             return;
         }
         Dispatch::Any => return forward::to_any(relay, token, spec, request.bytes),
+        Dispatch::All if kills_scripts(relay, token, spec, request) => {
+            return all_clients::perform(relay, token, spec, request);
+        }
         Dispatch::All => return forward::to_several(relay, token, spec, request),
         Dispatch::Key(_) | Dispatch::Keys | Dispatch::Split => {
             match (Keys::of(spec, &request.args, &relay.router.map), dispatch) {
@@ -103,6 +114,12 @@ fn perform_other(
         }
     };
     relay.answer(token, |reply| reply.error(&error));
+}
+
+/// Whether the command ends scripts, and the client has the right to do so.
+fn kills_scripts(relay: &Relay, token: Token, spec: &CommandSpec, request: &Request<'_>) -> bool {
+    matches!(spec.name, "script|kill" | "function|kill")
+        && relay.clients.get(token).is_some_and(|it| it.session.check(spec, &request.args).is_ok())
 }
 
 /// Whether a client in a special state may run the command now. If not, the command was answered, queued or deferred.
@@ -152,6 +169,10 @@ fn perform_unknown(relay: &mut Relay, token: Token, request: &Request<'_>, error
     if catalog::is_http(request.args.key(0)) {
         tracing::warn!("client closed: it has sent a word of HTTP");
         return relay.close_client(token);
+    }
+    let has_batch = relay.clients.get(token).is_some_and(|client| client.flow.batch.is_some());
+    if has_batch && !relay.clients.begins_alone(token, request) {
+        return;
     }
     if one_shard::perform(relay, token, request) {
         return;

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::Slot;
-use catalog::{CommandSpec, Flag, Property};
+use catalog::{CommandSpec, Flag, Group, Property};
 use net::Token;
 use protocol::Verb;
 use transactions::message;
@@ -29,7 +29,7 @@ use crate::pending::expansion::is_expandable;
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::relay::Relay;
 use crate::request::{CROSS_SLOT, Request};
-use crate::routing::dispatch::{Dispatch, Keys};
+use crate::routing::dispatch::{Dispatch, Keys, may_take_long};
 use crate::settings::CrossSlot;
 
 const NOT_IN_TRANSACTION: ErrorReply =
@@ -53,7 +53,8 @@ pub(super) fn enqueue(
     };
     let error = match checked {
         Ok(slot) => {
-            if relay.env.view.settings.cross_slot == CrossSlot::Atomic {
+            let is_beside = runs_beside(relay, spec);
+            if relay.env.view.settings.cross_slot == CrossSlot::Atomic && !is_beside {
                 note_needs(relay, token, spec, request);
             }
             let Some(client) = relay.clients.get_mut(token) else { return };
@@ -61,6 +62,7 @@ pub(super) fn enqueue(
             if !is_message(spec) {
                 transaction.slot = transaction.slot.or(slot);
             }
+            transaction.beside.extend(is_beside.then_some(transaction.queue.len()));
             transaction.bytes += request.bytes.len();
             transaction.queue.push(Queued { spec, request: request.bytes.to_vec(), slot });
             return relay.answer(token, |reply| reply.simple("QUEUED"));
@@ -69,6 +71,21 @@ pub(super) fn enqueue(
     };
     relay.clients.doom_transaction(token);
     relay.answer(token, |reply| reply.error(&error));
+}
+
+/// Whether a queued command runs [beside](crate::client::sequence) the transaction.
+fn runs_beside(relay: &Relay, spec: &CommandSpec) -> bool {
+    match relay.router.dispatch.of(spec) {
+        Dispatch::Here => spec.name.starts_with("client|") && spec.name != "client|reply",
+        Dispatch::Session => matches!(spec.name, "client|getredir" | "client|trackinginfo"),
+        // Later commands of the transaction could depend on a script or a function.
+        Dispatch::All => {
+            may_take_long(spec)
+                && spec.group != Group::Scripting
+                && relay.router.map.shards().len() > 1
+        }
+        _ => false,
+    }
 }
 
 /// Notes the facts about a queued command that decide whether one shard can run the transaction.
@@ -137,7 +154,9 @@ fn check_queued(
         Dispatch::Any | Dispatch::Key(_) | Dispatch::Keys | Dispatch::Split => true,
     };
     let mode = relay.env.view.settings.cross_slot;
-    let may_be_queued = may_be_queued || mode == CrossSlot::Atomic && is_supported(spec);
+    let may_be_queued = may_be_queued
+        || runs_beside(relay, spec)
+        || mode == CrossSlot::Atomic && is_supported(spec);
     if !may_be_queued || spec.has(Flag::NoMulti) {
         return Err(NOT_IN_TRANSACTION);
     }

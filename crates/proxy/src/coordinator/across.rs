@@ -4,19 +4,20 @@
 //! |---|---|---|
 //! | MSET, DEL, SUNIONSTORE, FLUSHDB, ... | the parts from `split` | as outside of a transaction |
 //! | LMOVE, SMOVE, pops from several keys | commands on single keys | one element |
-//! | all others, such as RENAME and BITOP | one shard runs the command on copies | the size of the values |
+//! | RENAME | DUMP, DEL and RESTORE | the size of the source |
+//! | all others, such as COPY and BITOP | one shard runs the command on copies | the size of the sources and the result |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use catalog::routing::{Routing, routing};
 use catalog::{Args, CommandSpec, KeyFlag};
 use transactions::coordinator::Links;
-use transactions::message::{Failure, Request, Response};
+use transactions::message::{self, Failure, Request, Response};
 use wire::resp::reply::ErrorReply;
 
 use super::plan;
-use super::run::{Replied, Run, error_reply};
+use super::run::{Replied, Run, command_of, error_reply};
 use crate::request::Command;
 use crate::split::{Raw, is_nothing, reads_streams};
 
@@ -77,6 +78,7 @@ impl Run<'_> {
         }
         match spec.name {
             "lmove" | "blmove" | "rpoplpush" | "brpoplpush" => self.move_element(spec, &args).await,
+            "rename" => self.rename(args.key(1), args.key(2)).await,
             "smove" => self.move_member(&args).await,
             "blpop" | "brpop" | "bzpopmin" | "bzpopmax" | "lmpop" | "zmpop" | "blmpop"
             | "bzmpop" => self.pop_first(spec, &args).await,
@@ -135,6 +137,22 @@ impl Run<'_> {
         Ok(reply)
     }
 
+    async fn rename(&mut self, from: &[u8], to: &[u8]) -> Replied {
+        let shard = plan::owner(self.map.slot_of(from), self.map)?;
+        let commands =
+            ["DUMP", "PEXPIRETIME", "DEL"].map(|name| command_of(&[name.as_bytes(), from]));
+        let replies = self.send(&commands.each_ref().map(|it| (shard, it)), false).await?;
+        if is_nothing(&replies[0]) {
+            return Ok(error_reply(&ErrorReply::new("ERR no such key")));
+        }
+        if replies[0].len() > COPY_BYTES_MAX || is_error(&replies[0]) {
+            return Err(Failure::Refused(TOO_LARGE.to_owned()));
+        }
+        expect_success(&replies[2])?;
+        self.write(&borrowed(&restore(to, &replies[0], &replies[1]))).await?;
+        Ok(b"+OK\r\n".to_vec())
+    }
+
     /// Tries one key after the other.
     async fn pop_first(&mut self, spec: &CommandSpec, args: &Args<'_>) -> Replied {
         let (mut keys, mut words, mut reply) = (Vec::new(), args.from(0), Vec::new());
@@ -170,12 +188,18 @@ impl Run<'_> {
         // Each key with its database, and whether the command may change the key.
         let mut keys: BTreeMap<(u16, &[u8]), bool> =
             others.iter().map(|key| ((self.db, key.as_slice()), false)).collect();
+        let mut sources = BTreeSet::from_iter(keys.keys().copied());
         let _ = catalog::keys(spec, args, |at, flags| {
             let db = target_db.filter(|_| at == 2).unwrap_or(self.db);
+            sources.extend((!flags.contains(KeyFlag::Ow)).then_some((db, args.key(at))));
             *keys.entry((db, args.key(at))).or_default() |= !flags.contains(KeyFlag::Ro);
         });
         let (mut commands, mut bytes) = (Vec::new(), 0);
         for &(db, key) in keys.keys() {
+            if !sources.contains(&(db, key)) {
+                commands.extend(self.stand_in(db, key).await?);
+                continue;
+            }
             let dump = self.call_in(db, &[b"DUMP", key]).await?;
             bytes += dump.len();
             if bytes > COPY_BYTES_MAX || is_error(&dump) {
@@ -211,6 +235,19 @@ impl Run<'_> {
             }
         }
         Ok(after[0].clone())
+    }
+
+    /// The command that makes a small substitute for a key which is only overwritten. No result equals its random value.
+    async fn stand_in(&mut self, db: u16, key: &[u8]) -> Result<Option<message::Command>, Failure> {
+        let deadline = Raw(&self.call_in(db, &[b"PEXPIRETIME", key]).await?).integer();
+        let value: [u8; 16] = base::random::bytes().map_err(|_| Failure::Unavailable)?;
+        Ok(match deadline.map_err(|error| Failure::Refused(error.to_string()))? {
+            -2 => None,
+            -1 => Some(self.message(db, &[b"SET", key, &value])),
+            at => {
+                Some(self.message(db, &[b"SET", key, &value, b"PXAT", at.to_string().as_bytes()]))
+            }
+        })
     }
 
     async fn call_in(&mut self, db: u16, words: &[&[u8]]) -> Replied {

@@ -9,6 +9,7 @@ use transactions::coordinator::Attempt;
 use transactions::message::{Client, Failure, Id, Locks};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
+use super::backlog::{Assumes, Backlog};
 use super::links::Caller;
 use super::plan;
 use super::run::Run;
@@ -85,19 +86,29 @@ impl<'c> Runner<'c> {
         let mut locks = Locks::default();
         locks.keys.extend(job.watch.iter().flat_map(|(_, keys)| keys).cloned());
         job.commands.iter().for_each(|command| locks.add(plan::locks_of(command)));
+        let (mut assumes, mut since_ms) = (Assumes::default(), job.since_ms);
         loop {
-            match self.attempt(job, &locks).await {
+            let mut backlog = Backlog::new(assumes);
+            match self.attempt(job, &locks, &mut backlog).await {
+                Err(_) if backlog.assumes < assumes => {
+                    (assumes, since_ms) = (backlog.assumes, self.caller.hub.now_ms());
+                }
                 Err(Failure::Conflict(more)) => locks.add(more),
                 Err(Failure::Unavailable) => self.caller.back_off().await,
                 outcome => return outcome,
             }
-            if self.caller.hub.now_ms() > job.since_ms + PATIENCE_MS {
+            if self.caller.hub.now_ms() > since_ms + PATIENCE_MS {
                 return Err(Failure::Unavailable);
             }
         }
     }
 
-    async fn attempt(&mut self, job: &Job, locks: &Locks) -> Result<(Vec<u8>, u16), Failure> {
+    async fn attempt(
+        &mut self,
+        job: &Job,
+        locks: &Locks,
+        backlog: &mut Backlog,
+    ) -> Result<(Vec<u8>, u16), Failure> {
         let (view, map) = self.caller.links.borrow_mut().refresh();
         let mut declared = plan::distribute(locks, &map)?;
         if let Some((id, keys)) = &job.watch {
@@ -121,6 +132,8 @@ impl<'c> Runner<'c> {
             settings: &view.settings,
             user: &job.user,
             home,
+            backlog,
+            allows_oom: false,
             db: job.db,
             protocol: job.protocol,
             queue: QueueUse::default(),

@@ -6,9 +6,10 @@
 //! ```
 //!
 //! One coordinator of each worker interleaves the transactions without scripts, so their steps share system calls and
-//! replication. A script waits for each of its commands in the middle of its code, so each script has a coordinator to itself.
+//! replication. A script waits for replies in the middle of its code, so each script has a coordinator to itself.
 
 mod across;
+mod backlog;
 mod job;
 mod links;
 mod plan;

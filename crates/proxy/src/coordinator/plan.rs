@@ -39,13 +39,24 @@ pub(super) fn locks_of(command: &Command) -> Locks {
         // The arguments do not say where the keys are, so the command fails at any shard.
         return Locks::default();
     }
-    locks.all =
-        routing(spec) == Routing::AllShards && (spec.has(Flag::Write) || spec.has(Flag::Readonly));
+    if routing(spec) == Routing::AllShards && (spec.has(Flag::Write) || spec.has(Flag::Readonly)) {
+        locks.add_prefix(matched_prefix(spec, &args));
+    }
     if spec.is(Property::KeyPatterns) {
         catalog::tagged_patterns(&args, |_| locks.all = true);
         locks.all |= reads_any_key(spec, &args);
     }
     locks
+}
+
+/// The beginning of all keys that KEYS or SCAN can return. Empty for other commands.
+fn matched_prefix<'a>(spec: &CommandSpec, args: &Args<'a>) -> &'a [u8] {
+    let at = match spec.name {
+        "keys" => Some(1),
+        "scan" => (3..args.len()).step_by(2).rfind(|at| args.is(at - 1, "MATCH")),
+        _ => None,
+    };
+    at.and_then(|at| args.key(at).split(|byte| b"*?[\\".contains(byte)).next()).unwrap_or_default()
 }
 
 pub(super) fn owner(slot: Slot, map: &Map) -> Result<ShardId, Failure> {
@@ -58,8 +69,9 @@ pub(super) fn distribute(locks: &Locks, map: &Map) -> Result<Batch, Failure> {
     for key in &locks.keys {
         batch.entry(owner(map.slot_of(key), map)?).or_default().locks.keys.insert(key.clone());
     }
-    for route in map.shards().iter().filter(|_| locks.all) {
-        batch.entry(route.shard).or_default().locks.all = true;
+    for route in map.shards().iter().filter(|_| locks.is_wide()) {
+        let wide = Locks { all: locks.all, prefixes: locks.prefixes.clone(), ..Locks::default() };
+        batch.entry(route.shard).or_default().locks.add(wide);
     }
     Ok(batch)
 }
@@ -76,18 +88,31 @@ pub(crate) fn is_confined(script: &[u8]) -> bool {
             rest.starts_with('[') && (!after.starts_with('=') || after.starts_with("=="))
         })
     };
-    text.split("call").skip(1).all(|rest| is_call_confined(rest) == Some(true))
+    text.split("call")
+        .zip(text.split("call").skip(1))
+        .all(|(before, rest)| is_call_confined(before, rest) == Some(true))
         && text.split("KEYS").skip(1).all(is_read)
 }
 
-/// `text` begins after the word `call`.
-fn is_call_confined(text: &str) -> Option<bool> {
+/// Whether a statement certainly begins with the `redis.` at the end of the text.
+fn begins_statement(text: &str) -> bool {
+    let before = text.trim_end_matches('p').trim_end_matches("redis.").trim_end();
+    before.is_empty()
+        || [";", ")", "then", "else", "do", "end"].iter().any(|it| before.ends_with(it))
+}
+
+/// The word `call` stands between `before` and `text`.
+fn is_call_confined(before: &str, text: &str) -> Option<bool> {
     const QUOTES: [char; 2] = ['\'', '"'];
     let (name, rest) =
         text.strip_prefix('(')?.trim_start().strip_prefix(QUOTES)?.split_once(QUOTES)?;
     let spec = catalog::find(name.as_bytes())?;
     if spec.keys.is_empty() {
-        return Some(matches!(spec.name, "time" | "publish" | "ping" | "echo"));
+        // Only the shard of the channel knows the reply to PUBLISH.
+        return Some(
+            matches!(spec.name, "time" | "ping" | "echo")
+                || spec.name == "publish" && begins_statement(before),
+        );
     }
     let (_, rest) =
         rest.trim_start().strip_prefix(',')?.trim_start().strip_prefix("KEYS[")?.split_once(']')?;
@@ -98,6 +123,22 @@ fn is_call_confined(text: &str) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pattern_locks_its_literal_beginning() {
+        for (line, expected) in [
+            ("KEYS cache:*:x", Some("cache:")),
+            ("KEYS a[bc]", Some("a")),
+            ("SCAN 0 MATCH a* TYPE match MATCH b?", Some("b")),
+            ("KEYS *a", None),
+            ("SCAN 0", None),
+        ] {
+            let words = Vec::from_iter(line.split(' ').map(str::as_bytes));
+            let locks = locks_of(&crate::coordinator::run::command_of(&words));
+            let expected = (expected.is_none(), expected.map(Vec::from));
+            assert_eq!((locks.all, locks.prefixes.first().cloned()), expected, "{line}");
+        }
+    }
 
     #[test]
     fn a_script_is_confined_if_each_call_names_a_declared_key() {
@@ -112,6 +153,8 @@ mod tests {
             ("redis.call('del', KEYS[1], ARGV[1])", false),
             ("redis.call('sort', KEYS[1], 'store', 'a')", false),
             ("redis.call('dbsize')", false),
+            ("if a then redis.call('publish', 'c', 'm') end", true),
+            ("return redis.call('publish', 'c', 'm')", false),
             ("KEYS[1] = 'a' redis.call('get', KEYS[1])", false),
             ("local rcall = redis.call", false),
         ] {

@@ -1,17 +1,19 @@
 //! Runs the commands of one attempt. Consecutive commands that each need one shard go out as one batch.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use acl::User;
 use base::{ShardId, Slot};
-use catalog::CommandSpec;
 use catalog::routing::{Routing, routing};
 use catalog::scripts::runs_script;
+use catalog::{CommandSpec, Flag};
 use transactions::coordinator::{Attempt, Batch};
-use transactions::message::{self, Failure};
+use transactions::message::{self, Failure, Locks};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::response::encode_command;
 
+use super::backlog::{Assumed, Backlog, Unsent};
 use super::links::Caller;
 use super::plan;
 use super::script::Interpreters;
@@ -32,6 +34,9 @@ pub(super) struct Run<'r> {
     pub(super) user: &'r User,
     /// The shard for commands without keys.
     pub(super) home: ShardId,
+    pub(super) backlog: &'r mut Backlog,
+    /// The next commands run even at a shard that has reached `maxmemory`.
+    pub(super) allows_oom: bool,
     pub(super) db: u16,
     pub(super) protocol: Protocol,
     pub(super) queue: QueueUse,
@@ -94,8 +99,38 @@ impl Run<'_> {
                 }
                 Err(error) => error_reply(&error),
             }),
-            _ => Box::pin(self.across(spec, command)).await,
+            _ => {
+                // A full server runs RENAME and SMOVE, so full shards run their halves.
+                let allowed = self.allows_oom;
+                self.allows_oom |= !spec.has(Flag::Denyoom);
+                let reply = Box::pin(self.across(spec, command)).await;
+                self.allows_oom = allowed;
+                reply
+            }
         }
+    }
+
+    /// Runs a command of a script, or puts the command into the backlog and returns its assumed reply.
+    pub(super) async fn scripted(&mut self, command: &Command, is_reply_used: bool) -> Replied {
+        let spec = supported(command)?;
+        let (Some(assumed), Some(shard)) =
+            (self.backlog.assume(spec, is_reply_used), self.only_shard(spec, command)?)
+        else {
+            let reply = self.one(command).await?;
+            self.backlog.observe(spec, &reply);
+            return Ok(reply);
+        };
+        let unsent = self.enqueue(shard, command);
+        unsent.assumed.push(assumed.clone());
+        if unsent.is_full() {
+            self.flush().await?;
+        }
+        Ok(if let Assumed::Reply(reply) = assumed { reply } else { b":0\r\n".to_vec() })
+    }
+
+    /// Sends the whole backlog.
+    pub(super) async fn flush(&mut self) -> Result<(), Failure> {
+        self.exchange(|_| true, false).await.map(drop)
     }
 
     pub(super) fn database(&self, number: Result<i32, ErrorReply>) -> Result<u16, ErrorReply> {
@@ -182,36 +217,67 @@ impl Run<'_> {
     }
 
     /// Sends each command to its shard, with its locks. Returns the replies in the order of the commands.
-    async fn send(
+    pub(super) async fn send(
         &mut self,
         commands: &[(ShardId, &Command)],
         is_last: bool,
     ) -> Result<Vec<Vec<u8>>, Failure> {
-        if commands.is_empty() {
-            return Ok(Vec::new());
-        }
-        let (mut batch, mut places) = (Batch::new(), Vec::with_capacity(commands.len()));
+        let mut places = Vec::with_capacity(commands.len());
         for (shard, command) in commands {
-            let work = batch.entry(*shard).or_default();
-            places.push((shard, work.commands.len()));
-            // A shard only describes a script.
-            if !command.spec.is_some_and(runs_script) {
-                let locks = plan::locks_of(command);
-                self.queue.note(command.spec, &locks.keys);
-                work.locks.add(locks);
-            }
-            work.commands.push(self.message(self.db, &command.args().from(0)));
+            places.push((*shard, self.enqueue(*shard, command).work.commands.len() - 1));
         }
-        let mut replies = self.attempt.run(batch, is_last).await?;
-        let take = |(shard, at): (&ShardId, usize)| {
-            mem::take(&mut replies.get_mut(shard).expect("each shard has replied")[at])
+        let shards = BTreeSet::from_iter(places.iter().map(|(shard, _)| *shard));
+        let mut replies =
+            self.exchange(|shard| is_last || shards.contains(&shard), is_last).await?;
+        let take = |(shard, at): (ShardId, usize)| {
+            mem::take(&mut replies.get_mut(&shard).expect("each shard has replied")[at])
         };
         Ok(places.into_iter().map(take).collect())
     }
 
+    /// Adds a command and its locks to the next step at the shard.
+    fn enqueue(&mut self, shard: ShardId, command: &Command) -> &mut Unsent {
+        let message = self.message(self.db, &command.args().from(0));
+        let unsent = self.backlog.unsent.entry(shard).or_default();
+        // A shard only describes a script.
+        if !command.spec.is_some_and(runs_script) {
+            let locks = plan::locks_of(command);
+            self.queue.note(command.spec, &locks.keys);
+            unsent.work.locks.add(locks);
+        }
+        unsent.work.commands.push(message);
+        unsent.bytes += command.bytes.len();
+        unsent
+    }
+
+    /// Sends the next step to each chosen shard, and checks the assumed replies.
+    async fn exchange(
+        &mut self,
+        is_chosen: impl Fn(ShardId) -> bool,
+        is_last: bool,
+    ) -> Result<BTreeMap<ShardId, Vec<Vec<u8>>>, Failure> {
+        let steps = self.backlog.unsent.extract_if(.., |shard, _| is_chosen(*shard));
+        let (batch, assumed): (Batch, Vec<_>) =
+            steps.map(|(shard, unsent)| ((shard, unsent.work), (shard, unsent.assumed))).unzip();
+        if batch.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let replies = self.attempt.run(batch, is_last).await?;
+        match assumed.iter().all(|(shard, assumed)| self.backlog.confirm(assumed, &replies[shard]))
+        {
+            true => Ok(replies),
+            false => Err(Failure::Conflict(Locks::default())),
+        }
+    }
+
     pub(super) fn message(&self, db: u16, words: &[&[u8]]) -> message::Command {
         let words = words.iter().map(|word| word.to_vec()).collect();
-        message::Command { db, is_resp3: self.protocol == Protocol::Resp3, words }
+        message::Command {
+            db,
+            is_resp3: self.protocol == Protocol::Resp3,
+            words,
+            allows_oom: self.allows_oom,
+        }
     }
 }
 

@@ -1,8 +1,9 @@
-//! Runs a script or a function in the coordinator. Each `redis.call` is a step at the shard of its key.
+//! Runs a script or a function in the coordinator. Each `redis.call` runs at the shard of its key.
 //!
 //! A node checks the call and supplies the code, so errors in a script's text and flags are the same as at one shard.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use catalog::scripts::{self, NO_SCRIPT};
 use catalog::versions::{self, ReplyChange};
@@ -12,6 +13,7 @@ use transactions::message::Failure;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::run::{Replied, Run, command_of, error_reply};
+use crate::busy_scripts::BusyScript;
 use crate::request::Command;
 use crate::scripts::{Sha, parse_sha, sha_of};
 use crate::settings::Settings;
@@ -19,9 +21,12 @@ use crate::split::Raw;
 
 /// An interpreter that takes more memory after a script is discarded, with its compiled scripts (bytes).
 const KEPT_BYTES_MAX: usize = 16 << 20;
-/// A script that runs longer is undone, ms. SCRIPT KILL does not reach a coordinator.
+/// A script that runs longer is undone, ms.
 const SCRIPT_MS_MAX: u64 = 30_000;
 const TOO_SLOW: &str = "ERR A script over several shards may run for 30 s. Nothing was changed";
+/// SCRIPT KILL spares a script that has run for a shorter time, ms.
+const BUSY_MS: u64 = 1_000;
+const KILLED: &str = "ERR Script killed by user with SCRIPT KILL... Nothing was changed";
 const ABORTED: &str = "The transaction was aborted";
 
 #[derive(Clone, Debug)]
@@ -29,6 +34,7 @@ struct Compiled {
     name: String,
     function: FunctionRef,
     is_read_only: bool,
+    allows_oom: bool,
 }
 
 struct Interpreter {
@@ -58,21 +64,21 @@ impl Interpreters {
         let place = &mut self.0[usize::from(is_function)];
         place.take_if(|it| it.settings != run.settings.version);
         let interpreter = place.get_or_insert_with(|| Interpreter::new(run.settings, is_function));
-        let Compiled { name, function, is_read_only } =
+        let Compiled { name, function, is_read_only, allows_oom } =
             match interpreter.find(run, spec, args.key(1))? {
                 Ok(compiled) => compiled,
                 Err(error) => return Ok(error_reply(&error)),
             };
         let (db, protocol, mut reply) = (run.db, run.protocol, Vec::new());
-        run.protocol = Protocol::Resp2;
-        let mut host = ScriptHost::new(run, is_read_only);
+        (run.protocol, run.allows_oom) = (Protocol::Resp2, allows_oom);
+        let mut host = ScriptHost::new(run, is_function, is_read_only);
         let (keys, others) = (args.iter_from(3).take(count), args.iter_from(3 + count));
         let result = interpreter.sandbox.run(function, keys, others, &mut host, |answer| {
             answer.write(&mut ReplyWriter::new(&mut reply, protocol));
         });
         place.take_if(|it| it.sandbox.memory_bytes() > KEPT_BYTES_MAX);
         host.state?;
-        (run.db, run.protocol) = (db, protocol);
+        (run.db, run.protocol, run.allows_oom) = (db, protocol, false);
         // As in Redis, the writes before an error stay.
         let has_place_last = ReplyChange::ScriptErrors.is_in(run.settings.redis_version);
         Ok(result.map_or_else(
@@ -127,13 +133,13 @@ impl Interpreter {
         if let Some(compiled) = self.compiled.get(&key) {
             return Ok(Ok(compiled.clone()));
         }
-        let mut host = ScriptHost::new(run, true);
+        let mut host = ScriptHost::new(run, sha.is_none(), true);
         let compiled = self.compile(&mut host, &description, sha.is_none());
         self.compiled.extend(compiled.iter().map(|compiled| (key, compiled.clone())));
         host.state.map(|()| compiled)
     }
 
-    /// Compiles the code in a node's description: name, code, and whether the script may only read.
+    /// Compiles the code in a node's description: name, code, whether the script may only read, and `allow-oom`.
     fn compile(
         &mut self,
         host: &mut ScriptHost<'_, '_>,
@@ -144,6 +150,8 @@ impl Interpreter {
         let mut raw = Raw(description);
         raw.group()?;
         let (name, mut code, is_read_only) = (raw.text()?, raw.text()?, raw.integer()? == 1);
+        // 0.4.0 does not send this flag.
+        let allows_oom = raw.integer() == Ok(1);
         if code.starts_with(b"#!") {
             code = &code[code.iter().take_while(|byte| **byte != b'\n').count()..];
         }
@@ -153,14 +161,23 @@ impl Interpreter {
             self.sandbox.load(function, host).map_err(|_| FAILED)?;
             function = host.registered.iter().find(|it| it.name == name).ok_or(FAILED)?.function;
         }
-        Ok(Compiled { name: String::from_utf8_lossy(name).into_owned(), function, is_read_only })
+        Ok(Compiled {
+            name: String::from_utf8_lossy(name).into_owned(),
+            function,
+            is_read_only,
+            allows_oom,
+        })
     }
 }
 
 struct ScriptHost<'h, 'r> {
     run: &'h mut Run<'r>,
     is_read_only: bool,
-    until_ms: u64,
+    is_function: bool,
+    has_written: bool,
+    /// The time of the first check, which comes after the wait for the declared keys.
+    began_ms: Option<u64>,
+    busy: Option<Arc<BusyScript>>,
     /// A failure ends the script, and the attempt.
     state: Result<(), Failure>,
     registered: Vec<Registration>,
@@ -173,9 +190,44 @@ fn parse(words: &Words) -> Command {
 }
 
 impl<'h, 'r> ScriptHost<'h, 'r> {
-    fn new(run: &'h mut Run<'r>, is_read_only: bool) -> Self {
-        let until_ms = run.attempt.links.hub.now_ms() + SCRIPT_MS_MAX;
-        ScriptHost { run, is_read_only, until_ms, state: Ok(()), registered: Vec::new() }
+    fn new(run: &'h mut Run<'r>, is_function: bool, is_read_only: bool) -> Self {
+        let (has_written, began_ms, busy, registered) = Default::default();
+        ScriptHost {
+            run,
+            is_read_only,
+            is_function,
+            has_written,
+            began_ms,
+            busy,
+            state: Ok(()),
+            registered,
+        }
+    }
+
+    /// Does `work` unless the attempt has failed. Returns why the script must end.
+    fn advance(
+        &mut self,
+        work: impl AsyncFnOnce(&mut Run<'r>) -> Result<(), Failure>,
+    ) -> Option<&'static str> {
+        if self.state.is_ok() {
+            let links = self.run.attempt.links;
+            self.state = links.block_on(work(self.run)).and_then(|()| self.check_time());
+        }
+        self.state.is_err().then_some(ABORTED)
+    }
+
+    fn check_time(&mut self) -> Result<(), Failure> {
+        let links = self.run.attempt.links;
+        let now_ms = links.hub.now_ms();
+        let age_ms = now_ms - *self.began_ms.get_or_insert(now_ms);
+        let list = || links.hub.busy_scripts.add(self.is_function);
+        if age_ms >= BUSY_MS && self.busy.get_or_insert_with(list).is_killed() {
+            return Err(Failure::Refused(KILLED.to_owned()));
+        }
+        if age_ms >= SCRIPT_MS_MAX {
+            return Err(Failure::Refused(TOO_SLOW.to_owned()));
+        }
+        links.block_on(self.run.attempt.keep_alive())
     }
 
     fn refuse(&self, command: &Command) -> Option<ErrorReply> {
@@ -199,13 +251,8 @@ impl<'h, 'r> ScriptHost<'h, 'r> {
 
 impl Host for ScriptHost<'_, '_> {
     fn look(&mut self) -> Option<&'static str> {
-        if self.state.is_ok() {
-            self.state = match self.run.attempt.links.hub.now_ms() < self.until_ms {
-                true => self.run.attempt.links.block_on(self.run.attempt.keep_alive()),
-                false => Err(Failure::Refused(TOO_SLOW.to_owned())),
-            };
-        }
-        self.state.is_err().then_some(ABORTED)
+        // A wrong assumption may have led the script into an endless loop.
+        self.advance(async |run| run.flush().await)
     }
 
     fn call(&mut self, words: &Words, reply: &mut Vec<u8>) -> Result<(), Refused> {
@@ -213,15 +260,15 @@ impl Host for ScriptHost<'_, '_> {
         if let Some(refusal) = self.refuse(&command) {
             return Err(Refused::Error(format!("-{refusal}")));
         }
-        if self.state.is_ok() {
-            self.state = self
-                .run
-                .attempt
-                .links
-                .block_on(self.run.one(&command))
-                .map(|text| reply.extend(text));
+        if let Some(spec) = command.spec.filter(|spec| spec.has(Flag::Write) && !self.has_written) {
+            // A full server checks only the first write of a script.
+            self.has_written = true;
+            self.run.allows_oom |= !spec.has(Flag::Denyoom);
         }
-        self.look().map_or(Ok(()), |why| Err(Refused::Killed(why)))
+        let ended = self.advance(async |run| {
+            run.scripted(&command, words.is_reply_used).await.map(|text| reply.extend(text))
+        });
+        ended.map_or(Ok(()), |why| Err(Refused::Killed(why)))
     }
 
     fn may_call(&mut self, words: &Words) -> Option<bool> {

@@ -146,7 +146,7 @@ impl Links {
                 if net.is_open(connection.token) {
                     connection.unsent = net.output_pending(connection.token);
                 }
-                connection.unsent > 0 || link.queue.unhanded() > 0
+                connection.unsent > 0 || link.queue.unhanded() > 0 && !connection.is_rewinding
             }
         };
         link.is_listed

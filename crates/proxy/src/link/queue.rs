@@ -136,6 +136,17 @@ impl Queue {
         &self.bytes[from..self.handed]
     }
 
+    /// Takes the rest of a request that the connection has got in part.
+    pub(crate) fn hand_over_begun(&mut self) -> &[u8] {
+        let (mut end, mut dues) = (self.answered, self.dues.iter());
+        while end < self.handed
+            && let Some(due) = dues.next()
+        {
+            end += due.length;
+        }
+        self.hand_over(end - self.handed)
+    }
+
     /// The request that is answered next. `None` also while that request is not fully sent, because no reply can exist yet.
     #[inline]
     pub(crate) fn next(&self) -> Option<&Due> {
@@ -260,7 +271,9 @@ mod tests {
         assert_eq!(queue.next().copied(), Some(due(0, 4, false)));
         queue.pop();
         assert!(queue.next().is_none(), "only half of it was sent");
-        assert_eq!(queue.hand_over(100), b"112222");
+        assert_eq!(queue.hand_over_begun(), b"11");
+        assert_eq!(queue.hand_over_begun(), b"");
+        assert_eq!(queue.hand_over(100), b"2222");
         assert_eq!((queue.length(), queue.next_request()), (8, b"1111".as_slice()));
         queue.pop();
         queue.pop();

@@ -15,6 +15,7 @@
 
 mod coordinate;
 mod gather;
+mod locks;
 mod loss;
 pub(crate) mod messages;
 mod notes;
@@ -89,6 +90,9 @@ impl Relay {
         match to {
             Recipient::Client { token, number, is_silent, begun } => {
                 let Some(client) = self.clients.get_mut(token) else { return };
+                if is_silent && let Some(sequence) = &mut client.sequence {
+                    sequence.take_reply(number, reply);
+                }
                 let reply: &[u8] = if is_silent || client.flow.is_mute { b"" } else { reply };
                 self.counts.note_reply(begun, self.env.now_us, reply);
                 match self.net.output(token) {
@@ -143,6 +147,12 @@ impl Relay {
     pub(crate) fn close_client(&mut self, token: Token) {
         self.net.close(token);
         self.forget_client(token);
+    }
+
+    /// Closes a client whose output exceeds its limit.
+    pub(crate) fn close_slow_client(&mut self, token: Token) {
+        self.counts.output_limit_closed += 1;
+        self.close_client(token);
     }
 
     /// Removes a client whose connection is gone, with its dedicated links and the requests on them.

@@ -15,6 +15,8 @@ impl Relay {
     pub(super) fn take_note(&mut self, id: LinkId, message: &[u8]) {
         match Note::parse(message) {
             Some(Note::Caller(ticket)) => self.name_caller(id, ticket),
+            Some(Note::Locked) => self.begin_rewind(id),
+            Some(Note::Skipped(commands)) => self.end_rewind(id, &commands),
             Some(Note::Unconfirmed) => {
                 let link = &self.links[id];
                 let token = link.queue.next().and_then(|due| self.gathers.client_of(due.to));
@@ -30,7 +32,7 @@ impl Relay {
         }
     }
 
-    fn send_verb(&mut self, id: LinkId, verb: Verb, words: &[&[u8]]) {
+    pub(super) fn send_verb(&mut self, id: LinkId, verb: Verb, words: &[&[u8]]) {
         let mut request = Vec::new();
         verb.encode(&mut request, words);
         self.push(id, Due::own(request.len(), self.env.now_ms), &request);

@@ -15,6 +15,7 @@ use base::ShardId;
 use catalog::tracking::Mode;
 use net::Token;
 use protocol::Verb;
+use protocol::proxied::SHARED_LINK;
 use tracing::debug;
 use wire::resp::response::encode_command;
 use wire::resp::scan::ReplyScanner;
@@ -238,7 +239,10 @@ impl Relay {
     /// Releases a dedicated link whose only request is answered.
     pub(super) fn release_if_done(&mut self, id: LinkId) {
         let is_done = self.links.get(id).is_some_and(|link| {
-            let is_last = matches!(link.purpose, Purpose::Once { .. } | Purpose::Exec { .. });
+            let is_last = matches!(
+                link.purpose,
+                Purpose::Once { .. } | Purpose::Exec { .. } | Purpose::Locked
+            );
             is_last && link.queue.is_empty()
         });
         if is_done {
@@ -285,7 +289,7 @@ impl Relay {
         // them may have left.
         connection.unsent = 0;
         let room = HANDED_BYTES_MAX.saturating_sub(self.net.output_pending(connection.token));
-        if queue.unhanded() == 0 || room == 0 {
+        if queue.unhanded() == 0 || room == 0 || connection.is_rewinding {
             return;
         }
         if let Some(output) = self.net.output(connection.token) {
@@ -319,7 +323,8 @@ impl Relay {
         if let Some(output) = self.net.output(token) {
             let own = (self.env.conf.cluster, self.env.conf.proxy, self.env.conf.secret.as_slice());
             write_hello(output.chunk(), own, shard, &node);
-            Verb::Notes.encode(output.chunk(), &[]);
+            Verb::Notes
+                .encode(output.chunk(), purpose.is_for_all().then_some(SHARED_LINK).as_slice());
             let client = match purpose {
                 Purpose::Track { client } => self.clients.get(client),
                 _ => None,
@@ -334,7 +339,15 @@ impl Relay {
         self.links.add_token(token, id);
         let scanner = ReplyScanner::default();
         let greetings = if read_terms.is_some() { 4 } else { 3 };
-        let connection = NodeConnection { token, node, scanner, greetings, greeted: 0, unsent: 0 };
+        let connection = NodeConnection {
+            token,
+            node,
+            scanner,
+            greetings,
+            greeted: 0,
+            unsent: 0,
+            is_rewinding: false,
+        };
         self.links[id].connection = Some(connection);
         self.preload_scripts_again(id);
     }

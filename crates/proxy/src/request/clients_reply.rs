@@ -28,6 +28,8 @@ pub(crate) enum ClientsReply {
     Unblocked,
     /// CLIENT PAUSE and CLIENT UNPAUSE.
     Paused,
+    /// The last result is the reply of the shards.
+    ScriptsKilled,
 }
 
 impl ClientsReply {
@@ -45,6 +47,8 @@ impl ClientsReply {
                 reply.set_protocol(protocol);
                 reply.verbatim("txt", &lines.concat());
             }
+            ClientsReply::ScriptsKilled if count > 0 => reply.ok(),
+            ClientsReply::ScriptsKilled => return answers.last().cloned().unwrap_or_default(),
             _ if !missing.is_empty() => reply.error(&INCOMPLETE),
             ClientsReply::Killed { is_old_form: false } | ClientsReply::Unblocked => {
                 reply.integer(count)

@@ -8,6 +8,7 @@ mod counts;
 mod cut_off;
 mod endpoint;
 mod giving;
+mod locks;
 mod order;
 mod peers;
 mod pipelines;

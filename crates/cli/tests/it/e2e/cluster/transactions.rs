@@ -34,6 +34,14 @@ SCRIPT LOAD "return 1"; EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 2 @a @b
 HSET @b f 1; EVAL "redis.setresp(3) local h = redis.call('hgetall', KEYS[2]) redis.call('select', 1) return h.map.f" 2 @a @b; HLEN @b
 MSET @a 1 @b 2 @c 3; EVAL "return redis.call('del', unpack(redis.call('keys', '*')))" 0; DBSIZE
 MULTI; INCR @a; EVAL "return redis.call('incr', ARGV[1])" 0 @b; INCR @a; EXEC; WATCH @a; MULTI; EVAL "return redis.call('incr', ARGV[1])" 0 @b; EXEC
+MULTI; SET @a 1; CLIENT SETNAME n; WAIT 1 0; INCR @b; CLIENT GETNAME; SLOWLOG RESET; WAIT x 0; EXEC; MULTI; CLIENT GETNAME; EXEC
+WATCH @a; SET @a 1; MULTI; CLIENT SETNAME n; EXEC; MULTI; CLIENT SETNAME n; NOPE; EXEC; CLIENT GETNAME
+SET @b x; EVAL "redis.call('incr', KEYS[1]) redis.call('incr', KEYS[2]) redis.call('incr', KEYS[1])" 2 @a @b; GET @a
+EVAL "for i = 1, 900 do redis.call('set', 'k' .. i, 1) end" 0; EVAL "local n = 1 while redis.call('del', 'k' .. n) == 1 do n = n + 1 end return n" 0; DBSIZE
+MSET k1 1 k2 2 k3 3 @a 1; EVAL "for _, key in ipairs(redis.call('keys', 'k?')) do redis.call('del', key) end return redis.call('keys', 'k?')" 0; DBSIZE
+SETRANGE @a 99999 x; SETRANGE @b 99999 y; MULTI; DEL @a; APPEND @b z; DBSIZE; KEYS *; RANDOMKEY; SWAPDB 0 1; EXEC; SELECT 1; DBSIZE; STRLEN @b
+SETRANGE @a 99999 x; EVAL "for i = 1, 6 do redis.call('append', KEYS[1], i) end local n = redis.call('strlen', KEYS[1]) redis.call('del', KEYS[1]) redis.call('set', ARGV[1], n)" 1 @a @b; GET @b; DBSIZE
+RPUSH @b 1; SET @a 1; RENAMENX @a @b; COPY @a @b; LLEN @b; BITOP OR @b @c; EXISTS @b; SET @b 2; BITOP OR @b @a @b; GET @b
 FUNCTION LOAD "#!lua name=l\nredis.register_function('f', function(k, a) return redis.call('incr', k[1]) + redis.call('incr', a[1]) end)"; FCALL F 1 @a @b; FCALL_RO f 2 @a @b; FCALL g 2 @a @b
 "##;
 
@@ -51,7 +59,10 @@ fn transactions_over_shards_behave_as_at_one_server() {
     a_move_between_shards_waits_for_its_element(&instance);
     a_pipeline_keeps_its_order_around_a_script(&instance);
     each_of_many_clients_gets_its_own_reply(&instance);
-    a_transaction_that_is_too_large_changes_nothing(&instance);
+    only_copied_undo_data_has_a_bound(&instance);
+    a_script_counts_subscribers_at_other_shards(&instance);
+    an_endless_script_stops_only_its_keys_and_can_be_killed(&instance);
+    full_shards_run_the_scripts_that_a_full_server_runs(&instance);
     scripts_have_the_rights_of_their_user(&instance);
     pieces_take_commands_with_several_keys(&instance);
 }
@@ -150,26 +161,72 @@ fn each_of_many_clients_gets_its_own_reply(instance: &Instance<'_>) {
     assert_eq!(clients[0].say(&first), Integer(101));
 }
 
-fn a_transaction_that_is_too_large_changes_nothing(instance: &Instance<'_>) {
+fn only_copied_undo_data_has_a_bound(instance: &Instance<'_>) {
     let (keys, mut client) = (instance.keys("large"), instance.client());
-    let (set, get) = (format!("SET {} 1", keys[0]), format!("GET {}", keys[0]));
+    let increment = format!("INCR {}", keys[0]);
+    let refusal =
+        "EXECABORT Transaction discarded because of: A transaction over several shards can";
     let dialogue = [
-        ("SETRANGE @ 69999999 x", Integer(70_000_000)),
+        ("SETRANGE @ 269999999 x", Integer(270_000_000)),
         ("MULTI", ok()),
-        (&set, queued()),
+        (&increment, queued()),
+        ("FLUSHDB", queued()),
+        ("EXEC", error(refusal)),
+        ("MULTI", ok()),
+        (&increment, queued()),
         ("DEL @", queued()),
-        (
-            "EXEC",
-            error(
-                "EXECABORT Transaction discarded because of: A transaction over several shards can",
-            ),
-        ),
-        (&get, Null),
-        ("STRLEN @", Integer(70_000_000)),
-        // Within one shard there is no such bound.
-        ("EVAL return{redis.call('del',KEYS[1])} 1 @", Array(vec![Integer(1)])),
+        ("EXEC", Array(vec![Integer(1), Integer(1)])),
+        ("GET @", Null),
     ];
     expect(&mut client, &keys[1], &dialogue);
+}
+
+fn a_script_counts_subscribers_at_other_shards(instance: &Instance<'_>) {
+    let (keys, mut listener) = (instance.keys("count"), instance.client());
+    listener.say(&format!("SUBSCRIBE {}", keys[1]));
+    let script = format!("EVAL return(redis.call('publish',ARGV[1],1)) 1 {} {}", keys[0], keys[1]);
+    assert_eq!(instance.client().say(&script), Integer(1));
+}
+
+fn an_endless_script_stops_only_its_keys_and_can_be_killed(instance: &Instance<'_>) {
+    let [mut runner, mut waiter, mut client] = [(); 3].map(|()| instance.client());
+    let script =
+        b"redis.call('incr', 'endless:1') while true do redis.call('keys', 'endless:*') end";
+    runner.send_command(&[b"EVAL", script, b"0"]).unwrap();
+    let is_locked = |client: &mut Client| client.say("KEYS endless:*") == texts(&["endless:1"]);
+    eventually("the tentative write", || is_locked(&mut client).then_some(()));
+    waiter.ask_all(&["INCR endless:1", "INCR endless:1"]);
+    eventually("the kill", || {
+        assert_eq!(client.say("GET {endless:1}free"), Null);
+        (client.say("SCRIPT KILL") == ok()).then_some(())
+    });
+    assert!(is_error(&runner.hear(), "ERR Script killed"));
+    assert_eq!([waiter.hear(), waiter.hear()], [Integer(1), Integer(2)]);
+}
+
+fn full_shards_run_the_scripts_that_a_full_server_runs(instance: &Instance<'_>) {
+    let (keys, mut client) = (instance.keys("full"), instance.client());
+    let set_maxmemory = |client: &mut Client, bytes: u64| {
+        assert_eq!(
+            client.say(&format!("CONFIG SET maxmemory {bytes} maxmemory-policy noeviction")),
+            ok()
+        );
+        let is_set = |client: &mut Client, key| {
+            (client.say(&format!("SET {{{key}}}probe 1")) == ok()) == (bytes == 0)
+        };
+        eventually("the limit", || keys.iter().all(|key| is_set(client, key)).then_some(()));
+    };
+    set_maxmemory(&mut client, 1000);
+    for (start, runs) in
+        [("", false), ("redis.call('lpop', KEYS[1])", true), (r"#!lua flags=allow-oom\n", true)]
+    {
+        let line =
+            format!("EVAL \"{start} redis.call('rpush', KEYS[2], 1)\" 2 {} {}", keys[0], keys[1]);
+        let reply = call(&mut client, &line).0;
+        assert!(if runs { reply == Null } else { is_error(&reply, "OOM") }, "{line}: {reply:?}");
+    }
+    assert_eq!(client.say(&format!("RENAME {} {}", keys[1], keys[2])), ok());
+    set_maxmemory(&mut client, 0);
 }
 
 fn scripts_have_the_rights_of_their_user(instance: &Instance<'_>) {
