@@ -1,6 +1,8 @@
 //! Cuts in the real kernel, inside network namespaces that the tests make.
 
+use std::collections::HashMap;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::sync::Mutex;
 
 use testkit::needs::needs;
 use testkit::network::Network;
@@ -20,6 +22,9 @@ const ARRIVAL: Duration = Duration::from_secs(20);
 struct Hosts {
     /// Its threads are on the host `HERE`, and so is each `nft` that they start.
     runtime: Runtime,
+    /// Each address is bound once: a starting `nft` holds a copy of a closed socket until its exec.
+    tcp: Mutex<HashMap<SocketAddr, TcpListener>>,
+    udp: Mutex<HashMap<SocketAddr, UdpSocket>>,
     network: Network,
 }
 
@@ -30,7 +35,12 @@ impl Hosts {
         let door = network.door(HERE);
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(1).enable_all().on_thread_start(move || door.enter());
-        Some(Hosts { runtime: builder.build().unwrap(), network })
+        Some(Hosts {
+            runtime: builder.build().unwrap(),
+            tcp: Mutex::default(),
+            udp: Mutex::default(),
+            network,
+        })
     }
 
     fn at(&self, host: usize, port: u16) -> SocketAddr {
@@ -64,7 +74,8 @@ impl Hosts {
 
     fn connects(&self, from: usize, (to, port): (usize, u16), patience: Duration) -> bool {
         let address = self.at(to, port);
-        let _listener = self.network.on(to, || TcpListener::bind(address)).unwrap();
+        let bind = || self.network.on(to, || TcpListener::bind(address)).unwrap();
+        self.tcp.lock().unwrap().entry(address).or_insert_with(bind);
         match self.network.on(from, || TcpStream::connect_timeout(&address, patience)) {
             Ok(_) => true,
             Err(error) if error.kind() == io::ErrorKind::TimedOut => false,
@@ -74,7 +85,9 @@ impl Hosts {
 
     fn sends(&self, from: usize, port: u16, patience: Duration) -> bool {
         let address = self.at(HERE, port);
-        let listener = self.network.on(HERE, || UdpSocket::bind(address)).unwrap();
+        let bind = || self.network.on(HERE, || UdpSocket::bind(address)).unwrap();
+        let mut sockets = self.udp.lock().unwrap();
+        let listener = sockets.entry(address).or_insert_with(bind);
         listener.set_read_timeout(Some(patience)).unwrap();
         self.network.on(from, || UdpSocket::bind("0.0.0.0:0")?.send_to(b"x", address)).unwrap();
         listener.recv(&mut [0]).is_ok()
