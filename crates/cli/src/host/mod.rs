@@ -309,13 +309,14 @@ impl Host {
         // A drain that was seen once is awaited also without a leader.
         let mut deadline = Some(Instant::now() + LEADER_WAIT);
         while deadline.is_none_or(|deadline| Instant::now() < deadline) {
-            match client.hosts().await {
-                Ok(hosts) if !hosts.iter().any(is_draining) => return,
-                Ok(_) => {
+            // The client alone would wait much longer for a leader.
+            match timeout(LEADER_WAIT, client.hosts()).await {
+                Ok(Ok(hosts)) if !hosts.iter().any(is_draining) => return,
+                Ok(Ok(_)) => {
                     self.set_readiness(Err("the host stops when its drain is complete".to_owned()));
                     deadline = None;
                 }
-                Err(_) => {}
+                Ok(Err(_)) | Err(_) => {}
             }
             sleep(STEP_PAUSE).await;
         }
