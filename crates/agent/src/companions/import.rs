@@ -30,7 +30,7 @@ impl Work for ImportWork {
             return None;
         };
         let source: &Source = order.source.as_ref()?;
-        // The process gets each order after the master, which numbers the orders.
+        // The master numbers the orders, so the import's process gets an order only when the master has reported that order.
         let &SourceState { order: number, ending, .. } = report.state.as_ref()?.source.as_ref()?;
         let &NodeOrder { shard, node, incarnation, epoch, .. } = order;
         let (address, slots) = (report.address.clone()?, SlotSet::all());

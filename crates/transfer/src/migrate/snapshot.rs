@@ -29,8 +29,8 @@ impl Snapshots {
         (self.keys.saturating_mul(100) / self.expected_keys.max(1)).min(99) as u8
     }
 
-    /// Gives the events of the next bytes to `load`, each with the index of its feed. Returns false after the last snapshot.
-    /// `failed` words the error if a snapshot cannot be read.
+    /// Reads the next piece of the snapshots, and calls `load` with each event and the index of its feed.
+    /// Returns false after the last snapshot. `failed` makes the error if a snapshot cannot be read.
     pub(super) fn read(
         &mut self,
         feeds: &mut [Feed],
