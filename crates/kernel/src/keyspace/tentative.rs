@@ -58,6 +58,7 @@ struct Pending {
     bytes: usize,
     /// The keys that the undo data restores as a whole, each with its database. Their further changes need no inverse.
     covered: HashMap<Box<[u8]>, u16>,
+    allowance: kept::Allowance,
 }
 
 /// The running step or trial.

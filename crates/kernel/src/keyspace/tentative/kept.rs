@@ -12,7 +12,7 @@
 //! - A hidden key is locked, so that key neither expires nor is evicted.
 //! - Clients and the stream of Redis replicas never get a kept value.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use store::{Db, Entry, Outcome, Value};
 use transactions::Record;
@@ -20,7 +20,7 @@ use transactions::message::Id;
 use wire::effect::{Effect, Expiry};
 use wire::record::Flags;
 
-use super::Transactions;
+use super::{Transactions, UNDO_BYTES_MAX};
 use crate::keyspace::Keyspace;
 use crate::keyspace::global::text_of;
 
@@ -38,6 +38,25 @@ const MARK: &str = "pollux-kept:";
 fn prefix_of(part: Option<Id>) -> Vec<u8> {
     let Id { issuer, number } = part.unwrap_or(Id { issuer: 0, number: 0 });
     format!("{MARK}{issuer:x}:{number:x}:").into_bytes()
+}
+
+/// Bounds the kept values of a part or a trial. A loop could otherwise make and keep large values without end.
+#[derive(Debug, Default)]
+pub(super) struct Allowance {
+    keys: HashSet<(u16, Vec<u8>)>,
+    /// Begins with the node's memory in use, which includes all values from before the transaction.
+    bytes_left: Option<usize>,
+}
+
+impl Allowance {
+    /// Whether the value may be kept. Each key keeps only its first large value.
+    fn take(&mut self, db: u16, key: &[u8], bytes: usize) -> bool {
+        let left = self
+            .bytes_left
+            .unwrap_or_else(|| UNDO_BYTES_MAX + store::memory::used_bytes() as usize);
+        self.bytes_left = Some(left.saturating_sub(bytes));
+        left > 0 && self.keys.insert((db, key.to_vec()))
+    }
 }
 
 impl Transactions {
@@ -168,15 +187,19 @@ impl Keyspace {
         self.transactions.kept.insert(name)
     }
 
-    /// `None`: the value is small, or the key cannot be a hash tag.
+    /// `None`: the value is small or beyond the allowance, or no free name has the slot of the key.
     fn hidden_name(&mut self, db: u16, key: &[u8]) -> Option<Vec<u8>> {
-        let part = self.recording.as_ref().filter(|it| !it.is_regrouping)?.part;
-        if self.store.db(db).memory_usage(key, SAMPLES)? < KEPT_BYTES_MIN + key.len() {
+        let recording = self.recording.as_deref_mut().filter(|it| !it.is_regrouping)?;
+        let (part, bytes) = (recording.part, self.store.db(db).memory_usage(key, SAMPLES)?);
+        if bytes < KEPT_BYTES_MIN + key.len() || !recording.pending.allowance.take(db, key, bytes) {
             return None;
         }
         let start = [prefix_of(part), format!("{:x}:", self.rng.next_u64()).into_bytes()].concat();
         let names = [[&start[..], b"{", key, b"}"].concat(), [&start[..], key].concat()];
-        names.into_iter().find(|name| self.grouping().slot_of(name) == self.grouping().slot_of(key))
+        let slot = self.grouping().slot_of(key);
+        names
+            .into_iter()
+            .find(|name| self.grouping().slot_of(name) == slot && !self.is_key_locked(name))
     }
 
     /// Deletes the kept values of a part or a trial that has ended. SWAPDB may have taken them to any database.
@@ -232,5 +255,20 @@ impl Keyspace {
             }
             _ => _ = self.apply_in(db, effect, Flags::NONE),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loop_cannot_keep_values_without_end() {
+        let mut allowance = Allowance::default();
+        let takes = [(b"a", 1), (b"a", 1), (b"b", usize::MAX), (b"c", 1)];
+        assert_eq!(
+            takes.map(|(key, bytes)| allowance.take(0, key, bytes)),
+            [true, false, true, false]
+        );
     }
 }

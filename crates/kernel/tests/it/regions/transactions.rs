@@ -180,3 +180,14 @@ fn a_master_without_proxies_dissolves_its_former_key_groups_to_become_a_region()
     a.reorder(|_| {});
     assert_eq!(a.say("LRANGE q:1 0 -1; PERSIST q:2; DBSIZE"), "a b 1 2");
 }
+
+#[test]
+fn a_step_edits_a_large_bitmap_and_keeps_its_other_bits() {
+    let (mut a, mut b) = pair();
+    let mut link = coordinator(&mut a);
+    a.client.call_raw(&[b"SET", b"bits", &vec![1; 5 << 20]]).unwrap();
+    send(&mut link, &step(1, 1, &["BITFIELD bits SET u8 0 3 SET u8 #5000000 3"], Then::Prepare));
+    send(&mut link, &Request::End { id: id(1), is_committed: true });
+    assert_equal(&mut a, &mut b);
+    assert_eq!(b.say("BITCOUNT bits; DBSIZE"), format!("{} 1", (5 << 20) + 2));
+}
