@@ -54,6 +54,8 @@ impl Unsent {
 pub(super) struct Backlog {
     pub(super) assumes: Assumes,
     pub(super) unsent: BTreeMap<ShardId, Unsent>,
+    /// The script has used an assumed reply.
+    pub(super) has_guessed: bool,
     /// By the name of a command: its last reply, and how often that reply has come in a row.
     streaks: HashMap<&'static str, (Vec<u8>, usize)>,
 }
@@ -82,6 +84,13 @@ impl Backlog {
             (Some((last, count)), _) if last == reply => *count += 1,
             (_, Some(b':' | b'+')) => _ = self.streaks.insert(spec.name, (reply.to_vec(), 1)),
             _ => _ = self.streaks.remove(spec.name),
+        }
+    }
+
+    /// A command was refused. If the script may have got there by a wrong reply, the next attempt waits for all used replies.
+    pub(super) fn note_refusal(&mut self) {
+        if self.has_guessed {
+            self.assumes = self.assumes.min(Assumes::Unused);
         }
     }
 

@@ -13,7 +13,7 @@ use super::backlog::{Assumes, Backlog};
 use super::links::Caller;
 use super::plan;
 use super::run::Run;
-use super::script::Interpreters;
+use super::script::{Interpreters, KILLED, TOO_SLOW};
 use crate::hub::Outcome;
 use crate::link::PATIENCE_MS;
 use crate::queues::QueueUse;
@@ -89,7 +89,12 @@ impl<'c> Runner<'c> {
         let (mut assumes, mut since_ms) = (Assumes::default(), job.since_ms);
         loop {
             let mut backlog = Backlog::new(assumes);
-            match self.attempt(job, &locks, &mut backlog).await {
+            let result = self.attempt(job, &locks, &mut backlog).await;
+            if matches!(&result, Err(Failure::Refused(why)) if ![KILLED, TOO_SLOW].contains(&why.as_str()))
+            {
+                backlog.note_refusal();
+            }
+            match result {
                 Err(_) if backlog.assumes < assumes => {
                     (assumes, since_ms) = (backlog.assumes, self.caller.hub.now_ms());
                 }

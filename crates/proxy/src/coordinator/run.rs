@@ -120,6 +120,7 @@ impl Run<'_> {
             self.backlog.observe(spec, &reply);
             return Ok(reply);
         };
+        self.backlog.has_guessed |= is_reply_used;
         let unsent = self.enqueue(shard, command);
         unsent.assumed.push(assumed.clone());
         if unsent.is_full() {

@@ -23,10 +23,11 @@ use crate::split::Raw;
 const KEPT_BYTES_MAX: usize = 16 << 20;
 /// A script that runs longer is undone, ms.
 const SCRIPT_MS_MAX: u64 = 30_000;
-const TOO_SLOW: &str = "ERR A script over several shards may run for 30 s. Nothing was changed";
+pub(super) const TOO_SLOW: &str =
+    "ERR A script over several shards may run for 30 s. Nothing was changed";
 /// SCRIPT KILL spares a script that has run for a shorter time, ms.
 const BUSY_MS: u64 = 1_000;
-const KILLED: &str = "ERR Script killed by user with SCRIPT KILL... Nothing was changed";
+pub(super) const KILLED: &str = "ERR Script killed by user with SCRIPT KILL... Nothing was changed";
 const ABORTED: &str = "The transaction was aborted";
 
 #[derive(Clone, Debug)]
