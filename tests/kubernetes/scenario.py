@@ -204,7 +204,9 @@ def image_alone():
     assert "<html" in run(f"curl --insecure --silent --location https://{pod.ip}:7379/")
     pod.execute("pollux instance create second --port 6400")
     assert "https://localhost:7379/#sign-in=" in (LOGS / "alone.log").read_text()
-    assert "live" in pod.execute("/usr/bin/curl --insecure --silent https://127.0.0.1:7379/v1/live")
+    # `up` forwards this port only when its start is complete, and the instance serves earlier.
+    probe = "/usr/bin/curl --insecure --silent https://127.0.0.1:7379/v1/live"
+    eventually("the console is forwarded", lambda: "live" in pod.execute(probe))
     eventually("the port is forwarded", lambda: "PONG" in pod.execute("/usr/bin/redis-cli -p 6400 ping"))
     kubectl("delete pod alone")
 
