@@ -196,7 +196,9 @@ fn lacks_global(order: &NodeOrder, state: &NodeState) -> bool {
     match (&order.global, state.global_order) {
         (Some(global), told) => {
             let read_only = state.global.as_ref().and_then(|it| it.read_only.as_ref());
+            let unconfirmed = state.global.as_ref().and_then(|it| it.unconfirmed);
             told != Some(global.node.version)
+                || unconfirmed.is_some_and(|it| global.node.confirmed >= Some(it))
                 || read_only.is_some_and(|it| *it != global.node.read_only)
         }
         (None, Some(told)) => told != 0,

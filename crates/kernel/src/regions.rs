@@ -82,6 +82,7 @@ impl Regions {
             global.receipts.retain(|receipt| {
                 order.peers.iter().any(|peer| peer.member == id_of(receipt.member()))
             });
+            global.unconfirmed.take_if(|stamp| order.confirmed >= Some(stamp.bits()));
         }
         // A new join counts its own values. A join that begins again goes on counting.
         let is_joining = |order: &NodeOrder| order.origin != Origin::Established;
@@ -308,6 +309,7 @@ impl Regions {
             kept_log_bytes: keys
                 .log()
                 .map_or(0, |log| log.log().bytes_behind(global.place_before(Stamp::ZERO).op)),
+            unconfirmed: global.unconfirmed.map(Stamp::bits),
             peers: peers.into_values().collect(),
             read_only: self.order.as_ref().map(|order| order.read_only.clone()),
             stamped_keys: shard.stamped_keys() as u64,

@@ -67,6 +67,9 @@ pub struct NodeOrder {
     /// The list is filled in when the order is sent. It is not stored, and `version` does not cover it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub read_only: Vec<MemberId>,
+    /// [`NodeProgress::unconfirmed`], once that stamp is stable in all shards of the region. Filled in like `read_only`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirmed: Option<u64>,
 }
 
 /// How the slots of a shard become global.
@@ -132,6 +135,9 @@ pub struct NodeProgress {
     pub is_drained: bool,
     /// The log that is kept for other regions (bytes).
     pub kept_log_bytes: u64,
+    /// Up to this stamp the log has writes of slots that have left. The node keeps that log until [`NodeOrder::confirmed`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unconfirmed: Option<u64>,
     pub peers: Vec<PeerProgress>,
     /// [`NodeOrder::read_only`] as the node has it. `None`: the node has no order, or is of 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -18,6 +18,7 @@
 
 pub mod actions;
 mod health;
+pub mod kept_log;
 mod members;
 pub mod message;
 pub mod model;

@@ -79,6 +79,7 @@ fn order_with(
         origin: global.origin,
         keys: global.keys.clone(),
         read_only: Vec::new(),
+        confirmed: None,
         mode: mode(global),
         peers: roster.members.values().filter_map(peer).collect(),
     }

@@ -285,25 +285,3 @@ impl<'a> Region<'a> {
         format!("waits until all regions confirm the copy{why}")
     }
 }
-
-/// Whether other regions may still need the log of a shard that has no slots.
-pub(crate) fn is_needed(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {
-    desired.globals.get(&shard.instance).is_some_and(|global| {
-        let master = observed.live_master(desired, shard, now);
-        // Confirmations go to the shards that have the slots now.
-        let is_stable = |marked: u64| {
-            let owners = desired
-                .shards
-                .values()
-                .filter(|it| it.instance == shard.instance && !it.slots.is_empty());
-            let mut masters = owners.map(|owner| observed.live_master(desired, owner, now));
-            masters.all(|it| {
-                it.and_then(|it| it.global.as_ref()).is_some_and(|it| it.stable >= marked)
-            })
-        };
-        let is_drained = |it: &NodeState| {
-            it.global.as_ref().is_none_or(|it| it.is_drained || is_stable(it.marked))
-        };
-        global.roster.members.len() > 1 && !master.is_some_and(is_drained)
-    })
-}

@@ -191,7 +191,7 @@ fn finish(
     let gone =
         shards.filter(|shard| may_go && observed.resharding.empty_ms(shard.id, now) >= FAREWELL_MS);
     let gone =
-        gone.filter(|shard| !crate::global::report::is_needed(desired, observed, shard, now));
+        gone.filter(|shard| !crate::global::kept_log::is_needed(desired, observed, shard, now));
     let mut plan: Vec<SlotChange> =
         gone.map(|shard| SlotChange::ForgetShard { shard: shard.id, epoch: shard.epoch }).collect();
     let is_left = |left: &Leftover| instance.shards.contains(&left.shard);

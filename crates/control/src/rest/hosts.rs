@@ -14,6 +14,7 @@ use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use base::clock;
 use cluster::config_recovery::outdated;
+use cluster::global::kept_log;
 use cluster::hosts::clocks;
 use cluster::hosts::model::Speaker;
 use cluster::operations::model::{Operation, Phase};
@@ -94,6 +95,7 @@ pub(super) async fn sync(
                 .map(|order| backups::with_cut(state, observed, order))
                 .map(|order| backups::with_wait(observed, order, now))
                 .map(|order| backups::with_protection(state, observed, order))
+                .map(|order| kept_log::with_confirmation(state, observed, order, now))
                 .map(|order| cluster::orders::for_agent(order, &report.agent))
                 .chain(removals(state, &report))
                 .collect(),

@@ -33,6 +33,7 @@ fn progress(ShardOrder { node, .. }: &ShardOrder) -> Box<NodeProgress> {
         stable: u64::MAX,
         is_drained: false,
         kept_log_bytes: 0,
+        unconfirmed: None,
         peers: peers.collect(),
         read_only: None,
         stamped_keys: 0,
@@ -116,6 +117,20 @@ async fn a_region_joins_with_a_token_pauses_and_leaves() {
     assert_eq!(get(&sites[1], "/v1/global/other/health").await.0, 404);
     let refusal = second.delete_instance("cache").await.expect_err("it is shared").to_string();
     assert!(refusal.contains("pollux global leave orders"), "{refusal}");
+
+    // The log of slots that have left is released when their new shards are stable that far.
+    for (stable, confirmed) in [(6, None), (7, Some(7))] {
+        let Site { world, host } = &mut sites[0];
+        for state in host.nodes.values_mut().filter_map(|node| node.state.as_mut()) {
+            let progress = state.global.as_mut().expect("stamps");
+            (progress.stable, progress.unconfirmed) = (stable, Some(7));
+        }
+        eventually("the answer", async || {
+            host.exchange(&world.client).await.expect("orders");
+            (host.orders.nodes[0].global.as_ref()?.node.confirmed == confirmed).then_some(())
+        })
+        .await;
+    }
 
     let pause = ChangeGlobal { paused: Some(true), ..ChangeGlobal::default() };
     let job = second.change_global("orders", &pause).await.expect("accepted");

@@ -77,6 +77,8 @@ pub(crate) struct Writer<'k> {
     pub(crate) conflicts: Vec<protocol::global::Conflict>,
     pub(crate) conflict_count: u64,
     mark: Option<(merge::Member, merge::Stamp)>,
+    /// A note has released slots.
+    has_released: bool,
     /// This region, and the sizes of the changes that it has written as repairs of a merge (bytes).
     region: Region,
     repairs: Vec<u64>,
@@ -110,6 +112,8 @@ impl Host for Writer<'_> {
             Note::Former(&inner).encode(&mut self.buffer);
         } else if let Note::Mark(mark) = note {
             self.mark = Some((mark.member, mark.stamp));
+        } else if let Note::Release(_) = note {
+            self.has_released = true;
         } else if self.is_merging
             && matches!(note, Note::Change(it) if it.stamp.region() == self.region)
         {
@@ -229,14 +233,18 @@ impl Keyspace {
             conflicts: Vec::new(),
             conflict_count: 0,
             mark: None,
+            has_released: false,
             region: global.shard.member().region,
             repairs: Vec::new(),
         };
         let result = work(&mut global, &mut writer);
-        let Writer { buffer, mark, repairs, .. } = writer;
+        let Writer { buffer, mark, has_released, repairs, .. } = writer;
         repairs.into_iter().for_each(|bytes| global.count_write(bytes));
         if buffer.capacity() <= BUFFER_BYTES_MAX {
             global.buffer = buffer;
+        }
+        if has_released {
+            global.note_release();
         }
         if let Some((member, stamp)) = mark {
             global.note_mark(member, stamp, self.newest_op());

@@ -63,8 +63,9 @@ impl Region {
         let (mut agent, link) = (node.agent(), node.agent().into_link());
         let client = agent.make_master(1, free_endpoint(), LONG_MS);
         let (keys, mode, peers) = (Vec::new(), WriteMode::Writable, vec![admitted(peer)]);
+        let (read_only, confirmed) = Default::default();
         let order =
-            NodeOrder { version: 0, member, origin, keys, mode, peers, read_only: Vec::new() };
+            NodeOrder { version: 0, member, origin, keys, mode, peers, read_only, confirmed };
         let mut region = Region { client, agent, link, node, order, _dir: dir };
         region.reorder(|_| {});
         region

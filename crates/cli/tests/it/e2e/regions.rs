@@ -254,6 +254,29 @@ fn counters_stay_exact_through_a_failover_and_a_scaling() {
     assert_clean(&b);
 }
 
+#[test]
+fn journey_a_shard_that_was_away_gets_the_writes_of_slots_that_have_moved_since() {
+    const WRITES: u64 = 2000;
+    let a = region("a", &["--shards", "1", "--proxies", "1", "--replicas", "0"]);
+    let b = region("b", &["--shards", "2", "--proxies", "1", "--replicas", "0"]);
+    link(&a, "", &b, "");
+    let receiver = cluster::Instance::ready(&b, "default");
+    let [staying, moving] = [0, 1].map(|shard| receiver.key(shard, "counter"));
+    let away = pid(master(&receiver.wait_ready()["shards"][1]));
+    b.signal(away, Signal::STOP);
+    let mut client = a.client();
+    (0..WRITES).for_each(|_| _ = client.say(&format!("INCR {moving}")));
+    a.run_line("instance scale default --shards 2");
+    say(&a, &format!("INCR {staying}"));
+    wait_reply(&b, &format!("GET {staying}"), "1");
+    let kept = || a.get("/v1/global/default")?["regions"][0]["metrics"]["kept_log_bytes"].as_u64();
+    let before = eventually("the size of the kept log", kept);
+
+    b.signal(away, Signal::KILL);
+    wait_reply(&b, &format!("GET {moving}"), &WRITES.to_string());
+    wait(&a, "the log is released", "true", || Some((kept()? < before / 10).to_string()));
+}
+
 /// Increments each counter until that is acknowledged. Returns a counter for each attempt that may have counted as well.
 fn increment(site: &Site, counters: Range<usize>) -> Vec<usize> {
     let (mut unanswered, mut client) = (Vec::new(), site.client());

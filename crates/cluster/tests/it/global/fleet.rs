@@ -125,6 +125,7 @@ impl Cluster {
             stable: 0,
             is_drained: false,
             kept_log_bytes: 0,
+            unconfirmed: None,
             peers: peers.iter().map(peer).collect(),
             read_only: None,
             stamped_keys: 0,

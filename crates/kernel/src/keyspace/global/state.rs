@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::iter::once;
 
 use base::{Times, UnixMs};
-use merge::{Host, KeyFilter, LoadError, Member, Mode, Note, Receipt, Shard, Slots, Stamp};
+use merge::{
+    ALL_SLOTS, Host, KeyFilter, LoadError, Member, Mode, Note, Receipt, Shard, Slots, Stamp,
+};
 use store::Store;
 use transactions::Table;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
@@ -38,7 +40,9 @@ pub(crate) struct Global {
     pub(crate) has_waiting_expiries: bool,
     /// Due values are being freed in place of an eviction.
     pub(crate) is_memory_short: bool,
-    /// From the newest stable mark on; never empty.
+    /// Up to this mark the log has writes of slots that have left. Other regions confirm those writes to another shard.
+    pub(crate) unconfirmed: Option<Stamp>,
+    /// From the newest mark on that no region needs any more; never empty.
     places: VecDeque<Place>,
     pub(crate) writes: u64,
     pub(crate) bytes: u64,
@@ -56,6 +60,7 @@ impl Global {
             read_only: Vec::new(),
             has_waiting_expiries: false,
             is_memory_short: false,
+            unconfirmed: None,
             places,
             writes: 0,
             bytes: 0,
@@ -76,9 +81,16 @@ impl Global {
             self.places = self.places.iter().copied().step_by(2).collect();
         }
         self.places.push_back(Place { stamp, op, writes: self.writes, bytes: self.bytes });
-        while self.places.get(1).is_some_and(|next| next.stamp <= self.stable()) {
+        while self.unconfirmed.is_none()
+            && self.places.get(1).is_some_and(|next| next.stamp <= self.stable())
+        {
             self.places.pop_front();
         }
+    }
+
+    /// Slots have left, so [`Global::stable`] no longer covers all writes in the log.
+    pub(super) fn note_release(&mut self) {
+        self.unconfirmed = Some(self.newest_mark().stamp);
     }
 
     /// The time for stamps. After a large step ahead of the system's clock, it is the shard's time until a peer shows
@@ -170,6 +182,7 @@ impl Global {
                 global.shard.replay(store, &note)?;
                 match note {
                     Note::Mark(mark) => global.note_mark(mark.member, mark.stamp, op),
+                    Note::Release(_) => global.note_release(),
                     Note::Change(change)
                         if change.stamp.region() == global.shard.member().region =>
                     {
@@ -218,8 +231,11 @@ impl Global {
         } else {
             Some(restore_timeline(store, locks, &mut input)?.0)
         };
-        let Place { writes, bytes, .. } = *places.back()?;
-        Some(Global { former, receipts, places, writes, bytes, ..Global::new(shard, 0) })
+        let Place { stamp, writes, bytes, .. } = *places.back()?;
+        // A checkpoint does not say whether the missing slots were here before.
+        let unconfirmed = (!shard.local_slots(ALL_SLOTS).is_empty()).then_some(stamp);
+        let new = Global::new(shard, 0);
+        Some(Global { former, receipts, unconfirmed, places, writes, bytes, ..new })
     }
 }
 
@@ -254,4 +270,55 @@ fn restore_timeline(
 
 fn shard_of(member: Member, patterns: &[&[u8]]) -> Shard {
     Shard::new(member, KeyFilter(patterns.iter().copied().map(Box::from).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use merge::{Membership, Region};
+    use store::{Graveyard, Rng};
+
+    use super::*;
+
+    /// Follows the notes of a master, as a replica does.
+    struct Replica(Store, Option<Box<Global>>, u64);
+
+    impl Host for Replica {
+        fn store(&self) -> &Store {
+            &self.0
+        }
+
+        fn apply(&mut self, _: u16, _: &wire::effect::Effect<'_>) {}
+
+        fn note(&mut self, note: &Note<'_>) {
+            let mut bytes = Vec::new();
+            note.encode(&mut bytes);
+            self.2 += 1;
+            Global::replay(&mut self.1, &self.0, &bytes, self.2).unwrap();
+        }
+
+        fn report(&mut self, _: &merge::Conflict<'_>) {}
+    }
+
+    #[test]
+    fn the_log_of_slots_that_have_left_is_kept_until_a_confirmation() {
+        let member = Member { region: Region::new(0).unwrap(), timeline: 1 };
+        let mut master = shard_of(member, &[]);
+        let mut replica = Replica(Store::new(1, Graveyard::immediate(), Rng::new(1)), None, 0);
+        let kept_after_mark = |master: &mut Shard, replica: &mut Replica| {
+            master.mark(replica, UnixMs(1000));
+            replica.1.as_ref().unwrap().place_before(Stamp::ZERO).op
+        };
+        replica.note(&Note::Begin { member, patterns: Vec::new(), is_return: false });
+        master.change_membership(&mut replica, Membership::Found(ALL_SLOTS));
+        let before = kept_after_mark(&mut master, &mut replica);
+        master.release(&mut replica, 0..100);
+        assert_eq!(kept_after_mark(&mut master, &mut replica), before);
+
+        let checkpoint: Vec<u8> = replica.1.as_ref().unwrap().save().flatten().collect();
+        replica.1 = Global::restore(&replica.0, &Table::default(), &checkpoint).map(Box::new);
+        assert_eq!(kept_after_mark(&mut master, &mut replica), before);
+
+        replica.1.as_mut().unwrap().unconfirmed = None;
+        assert_eq!(kept_after_mark(&mut master, &mut replica), replica.2);
+    }
 }
