@@ -6,12 +6,15 @@
 //! Proxies and config servers ask for `SCAN cursor ACROSS SHARDS ...`. Such a call stops at the first slot that this shard does not
 //! serve, and returns the cursor of that slot. So they skip no slot, even if their routes are old. For all other clients SCAN visits the
 //! keys of this node, and then returns 0. Their cursors are short, so that they fit a double.
+//!
+//! A change of key groups can move a key behind a cursor. So a cursor across shards carries a fingerprint of the grouping, and the
+//! scan begins again when the grouping differs.
 
 use std::sync::LazyLock;
 
-use base::{Slot, UnixMs, glob};
+use base::{Grouping, Slot, UnixMs, glob};
 use catalog::routing::{ACROSS_SHARDS, NO_CLUSTER, full_cursor, short_cursor};
-use store::Entry;
+use store::{Db, Entry};
 use wire::listpack::Element;
 use wire::resp::reply::ErrorReply;
 
@@ -27,6 +30,19 @@ pub(crate) const COMMANDS: &[Binding] = &[
 
 /// Keys drawn before RANDOMKEY gives up finding one that is not due.
 const DRAWS_MAX: usize = 100;
+/// The bits of a cursor that hold the fingerprint: the lowest that clients get. All zero: the grouping is not known.
+const FINGERPRINT: u64 = 0xfff << 9;
+/// The bits above those: the slot, and 27 bits of the position in the slot.
+const POSITION: u64 = u64::MAX << 21;
+
+/// Never zero. A node of 0.4.0 takes the fingerprint for part of the position, so the usual grouping has the lowest value.
+fn fingerprint(grouping: &Grouping) -> u64 {
+    let shift = FINGERPRINT.trailing_zeros();
+    if grouping.is_empty() {
+        return 1 << shift;
+    }
+    (2 + wire::rdb::crc64(grouping.to_string().as_bytes()) % ((FINGERPRINT >> shift) - 1)) << shift
+}
 
 fn is_alive(entry: &Entry, now: UnixMs) -> bool {
     entry.expiry().is_none_or(|at| at > now)
@@ -45,11 +61,20 @@ fn scan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     })?;
     if !is_across {
         scan.cursor = full_cursor(scan.cursor);
+        let (body, cursor) = walk(cx, &scan, kind, None);
+        body.finish(&mut cx.reply, short_cursor(cursor));
+        return Ok(());
+    }
+    let (before, now) = (scan.cursor & FINGERPRINT, fingerprint(cx.keys.grouping()));
+    scan.cursor &= POSITION;
+    if scan.cursor != 0 && before != 0 && before != now {
+        Body::new(cx.reply.protocol()).finish(&mut cx.reply, now);
+        return Ok(());
     }
     // The caller continues at another shard from this slot.
-    let end = if is_across { cx.keys.first_unseen(scan.cursor) } else { None };
+    let end = cx.keys.first_unseen(scan.cursor);
     let (body, cursor) = walk(cx, &scan, kind, end);
-    body.finish(&mut cx.reply, if is_across { cursor } else { short_cursor(cursor) });
+    body.finish(&mut cx.reply, if cursor == 0 { 0 } else { (cursor & POSITION) | now });
     Ok(())
 }
 
@@ -117,7 +142,7 @@ fn walk(
     };
     let mut body = Body::new(cx.reply.protocol());
     let mut due: Vec<Box<[u8]>> = Vec::new();
-    let cursor = scan.run(|cursor| {
+    let mut step = |cursor| {
         let mut visited = 0;
         let visit = |entry: &Entry| {
             visited += 1;
@@ -134,14 +159,28 @@ fn walk(
             None => keys.scan_seen(keys.db(), cursor, visit),
             Some(end) => keys.store().db(keys.db()).scan_before(end, cursor, visit),
         };
-        // A step that does not change the short cursor must not be the last one: the scan would stand still.
-        (next, if short_cursor(next) > short_cursor(scan.cursor) { visited } else { 0 })
-    });
+        // A step that does not change the rounded cursor must not be the last step: the scan would stand still.
+        (next, if next & POSITION > scan.cursor { visited } else { 0 })
+    };
+    let mut cursor = scan.run(&mut step);
+    while cx.session.scans_all_shards() && repeats_when_rounded(keys.store().db(keys.db()), cursor)
+    {
+        cursor = step(cursor).0;
+    }
     // A step may have locked only the keys that match.
     if !cx.keys.runs_step() {
         due.iter().for_each(|key| cx.keys.settle(key));
     }
     (body, if cursor == 0 { end.map_or(0, Slot::cursor) } else { cursor })
+}
+
+/// Whether a key lies between the rounded cursor and the cursor, which is the beginning of a bucket.
+fn repeats_when_rounded(db: &Db, cursor: u64) -> bool {
+    let mut repeats = false;
+    if cursor & POSITION < cursor {
+        db.scan(cursor & POSITION, |_| repeats = true);
+    }
+    repeats
 }
 
 fn keys(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {

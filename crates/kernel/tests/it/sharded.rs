@@ -256,7 +256,8 @@ fn a_scan_over_all_shards_stops_where_slots_of_others_begin() {
     let mut client = agent.make_master(1, here, LONG_MS);
     let mut link = node.proxy();
     check(&mut link, &[("POLLUX SERVE default 0 2", "OK"), ("MSET hello 1 bar 2 foo 3", "OK")]);
-    let cursor = |slot: u16| Slot::new(slot).unwrap().cursor().to_string();
+    // The low bits are the fingerprint of an instance without key groups.
+    let cursor = |slot: u16| (Slot::new(slot).unwrap().cursor() | 512).to_string();
     let bulk = |text: &str| Response::Bulk(text.into());
     let scanned = |next: &str, keys: &[&str]| {
         let keys = keys.iter().map(|key| bulk(key)).collect();

@@ -1,5 +1,6 @@
 //! `keep-together`: keys move into one slot and back while clients use them.
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
@@ -69,6 +70,22 @@ fn shards_with_queue(instance: &Instance<'_>) -> usize {
     instance.masters().iter().filter(has_keys).count()
 }
 
+/// Runs a command just before the end of a scan, which must still return all jobs.
+fn scan_beside(instance: &Instance<'_>, command: &str, site: &Site) {
+    let (mut client, mut command) = (in_database_3(instance), Some(command));
+    let (mut cursor, mut found) = ("0".to_owned(), BTreeSet::new());
+    while cursor != "0" || found.is_empty() {
+        let reply = client.say(&format!("SCAN {cursor} MATCH email:[0-9]* COUNT 30"));
+        let Response::Array(parts) = reply else { panic!("{reply:?}") };
+        cursor = string(&parts[0]);
+        found.extend(strings(&parts[1]));
+        if let Some(command) = command.take_if(|_| found.len() > JOBS - 100) {
+            site.run_line(command);
+        }
+    }
+    assert_eq!(found.len(), JOBS);
+}
+
 /// Increments each counter many times in a pipeline, so a command that overtakes another shows in the replies.
 fn count_in_order(mut client: Client, keys: Vec<String>) -> Sequel {
     const DEPTH: i64 = 20;
@@ -119,7 +136,7 @@ fn a_queue_moves_into_one_shard_and_back_while_clients_use_it() {
 
     let tried = site.run_line("instance set default keep-together=email:*,typo:* --dry-run");
     assert!(tried.contains("warning: no key matches the pattern 'typo:*'"), "{tried}");
-    site.run_line("instance set default keep-together=email:*");
+    scan_beside(&instance, "instance set default keep-together=email:*", &site);
     assert_eq!(shards_with_queue(&instance), 1);
     assert!(contents(&instance) == before);
     expect(&mut client, &list, &[("RPUSH @ job", Integer(1))]);
