@@ -18,6 +18,17 @@ const DECLARED: &str =
     "redis.call('decrby',KEYS[1],ARGV[1]);return(redis.call('incrby',KEYS[2],ARGV[1]))";
 const UNDECLARED: &str =
     "redis.call('decrby',KEYS[1],ARGV[2]);return(redis.call('incrby',ARGV[1],ARGV[2]))";
+/// Replaces equal copies of a large value, and returns the number of copies that differed.
+/// Between the copies the script computes, while it has an account locked.
+const STATEMENTS: &str = "redis.call('incrby', KEYS[1], 0) \
+    local first, differing = redis.call('get', KEYS[2]), 0 \
+    for at = 2, #KEYS do \
+        if redis.call('get', KEYS[at]) ~= first then differing = differing + 1 end \
+        redis.call('set', KEYS[at], string.rep('.', 20000) .. ARGV[1]) \
+        for _ = 1, ARGV[1] * 2000 do end \
+    end \
+    return differing";
+const STATEMENTS_PAUSE: Duration = Duration::from_millis(300);
 
 /// Each job has one client.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +38,8 @@ enum Job {
     Script,
     UndeclaredKey,
     Audit,
+    /// Only after [`Bank::with_statements`].
+    Statements,
 }
 
 const JOBS: [Job; 5] = [Job::Multi, Job::Watch, Job::Script, Job::UndeclaredKey, Job::Audit];
@@ -34,7 +47,7 @@ const JOBS: [Job; 5] = [Job::Multi, Job::Watch, Job::Script, Job::UndeclaredKey,
 #[derive(Debug, Default)]
 struct Shared {
     is_over: AtomicBool,
-    successes: [AtomicU64; JOBS.len()],
+    successes: [AtomicU64; JOBS.len() + 1],
     wrong_totals: Mutex<Vec<i64>>,
     errors: Mutex<Vec<String>>,
 }
@@ -43,7 +56,9 @@ struct Shared {
 #[derive(Debug)]
 pub struct Bank {
     accounts: Vec<String>,
+    endpoints: Vec<String>,
     shared: Arc<Shared>,
+    jobs: usize,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -51,21 +66,32 @@ impl Bank {
     pub fn open(name: &str, endpoints: &[String]) -> Bank {
         let accounts: Vec<String> =
             (0..ACCOUNTS).map(|number| format!("{name}:{number}")).collect();
-        let shared = Arc::<Shared>::default();
-        let start = |job| {
-            let (shared, accounts, endpoints) =
-                (Arc::clone(&shared), accounts.clone(), endpoints.to_vec());
-            thread::spawn(move || work(job, &shared, &accounts, &endpoints))
-        };
-        Bank { threads: JOBS.map(start).into(), accounts, shared }
+        let (shared, jobs, threads) = Default::default();
+        let bank = Bank { accounts, endpoints: endpoints.to_vec(), shared, jobs, threads };
+        JOBS.into_iter().fold(bank, Bank::with_job)
+    }
+
+    /// Adds transactions that replace large values, and hold their locks for long.
+    #[must_use]
+    pub fn with_statements(self) -> Bank {
+        self.with_job(Job::Statements)
+    }
+
+    fn with_job(mut self, job: Job) -> Bank {
+        let (shared, accounts, endpoints) =
+            (Arc::clone(&self.shared), self.accounts.clone(), self.endpoints.clone());
+        self.threads.push(thread::spawn(move || work(job, &shared, &accounts, &endpoints)));
+        self.jobs += 1;
+        self
     }
 
     /// How often each job has succeeded.
     pub fn successes(&self) -> Vec<u64> {
-        self.shared.successes.iter().map(|count| count.load(Ordering::Relaxed)).collect()
+        let counts = &self.shared.successes[..self.jobs];
+        counts.iter().map(|count| count.load(Ordering::Relaxed)).collect()
     }
 
-    /// The totals other than 0 that the auditor has read.
+    /// The totals other than 0 that the auditor has read, and the numbers of statements that differed.
     pub fn wrong_totals(&self) -> Vec<i64> {
         self.shared.wrong_totals.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -119,9 +145,10 @@ fn work(job: Job, shared: &Shared, accounts: &[String], endpoints: &[String]) {
                 call(client, &format!("EVAL {UNDECLARED} 1 {from} {to} {amount}"))
             }
             Job::Audit => balances(client, accounts).map(|all| Response::Integer(all.iter().sum())),
+            Job::Statements => replace_statements(client, &accounts[0], amount),
         };
         match (job, reply) {
-            (Job::Audit, Ok(Response::Integer(total))) if total != 0 => {
+            (Job::Audit | Job::Statements, Ok(Response::Integer(total))) if total != 0 => {
                 shared.wrong_totals.lock().unwrap_or_else(PoisonError::into_inner).push(total)
             }
             (_, Ok(Response::Null)) => {}
@@ -143,6 +170,13 @@ fn swap(client: &mut Client, one: &str, other: &str) -> io::Result<Response> {
     call(client, &format!("WATCH {one} {other}"))?;
     let [first, second] = [one, other].map(|key| call(client, &format!("GET {key}")));
     exec(client, &[format!("MSET {one} {} {other} {}", balance(&second?), balance(&first?))])
+}
+
+fn replace_statements(client: &mut Client, account: &str, number: usize) -> io::Result<Response> {
+    thread::sleep(STATEMENTS_PAUSE);
+    let [a, b, c] = ["a", "b", "c"].map(|copy| format!("statement-{copy}:{account}"));
+    let number = number.to_string();
+    call_words(client, &["EVAL", STATEMENTS, "4", account, &a, &b, &c, &number].map(str::as_bytes))
 }
 
 fn balances(client: &mut Client, accounts: &[String]) -> io::Result<Vec<i64>> {
@@ -176,7 +210,11 @@ fn exec(client: &mut Client, commands: &[String]) -> io::Result<Response> {
 }
 
 fn call(client: &mut Client, line: &str) -> io::Result<Response> {
-    match client.call(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())? {
+    call_words(client, &line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+}
+
+fn call_words(client: &mut Client, words: &[&[u8]]) -> io::Result<Response> {
+    match client.call(words)? {
         Response::Error(text) => Err(io::Error::other(text)),
         reply => Ok(reply),
     }

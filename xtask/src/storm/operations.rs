@@ -555,7 +555,7 @@ pub(super) fn close_bank(operator: &mut Operator<'_>, bank: &mut Bank) -> Result
 /// Transactions over shards run during a scaling, a failover and a backup. The total must be 0 at all times, and in the backup.
 fn bank(operator: &mut Operator<'_>) -> Result<()> {
     let (storm, number) = (operator.storm, operator.counts.operations);
-    let mut bank = Bank::open(&format!("account-{number}"), &storm.endpoints);
+    let mut bank = Bank::open(&format!("account-{number}"), &storm.endpoints).with_statements();
     shards(operator)?;
     failover(operator)?;
     let id = backup(operator)?;
