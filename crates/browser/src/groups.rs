@@ -14,8 +14,9 @@ use crate::link::Batch;
 use crate::reply::number;
 use crate::target::{Access, Selector};
 
-/// In each database: the keys that are scanned, and the keys of a group that are measured.
+/// A sample scans at most this many keys of each database.
 const SCANNED_KEYS_MAX: u64 = 5000;
+/// The size of a group is estimated from this many of its keys in each database.
 const SAMPLE_KEYS: usize = 64;
 
 /// A number of keys, and the sizes of some of them.

@@ -74,7 +74,7 @@ impl Keyspace {
             Err(Refusal::TooLarge) => {
                 let (key, text) = self.edited_text(db, effect).ok_or(Refusal::TooLarge)?;
                 let whole = Effect::SetString { key, value: &text, expiry: Expiry::Keep };
-                // Recording `whole` takes the old value away, so the edit would find only a stand-in.
+                // A transaction moves the old value to a hidden key, so no value is left to edit: write the whole result.
                 let effect = if self.is_tentative() { &whole } else { effect };
                 self.apply_stamped(db, &whole, (Flags::NONE, Cause::Client), |keys| {
                     keys.apply_in(db, effect, Flags::NONE)

@@ -28,8 +28,9 @@ use crate::keyspace::global::text_of;
 const KEPT_BYTES_MIN: usize = 16 << 10;
 /// The number of elements by which the size of a collection is estimated.
 const SAMPLES: usize = 4;
-/// The most truncations in the undo data of a trial, and the longest string for them.
+/// The undo data of a trial truncates at most this many strings.
 const TRUNCATIONS_MAX: usize = 4;
+/// A longer string is not undone by a truncation.
 const TRUNCATED_BYTES_MAX: u64 = 64 << 20;
 /// Hidden names are in the log, so their beginning never changes.
 const MARK: &str = "pollux-kept:";
