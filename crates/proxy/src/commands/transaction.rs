@@ -25,7 +25,6 @@ use crate::client::transaction::{Queued, Transaction, Watch, is_message, write_t
 use crate::coordinator::{is_supported, reads_any_key};
 use crate::link::Purpose;
 use crate::link::queue::{Due, Recipient};
-use crate::pending::expansion::is_expandable;
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::relay::Relay;
 use crate::request::{CROSS_SLOT, Request};
@@ -161,17 +160,12 @@ fn check_queued(
         return Err(NOT_IN_TRANSACTION);
     }
     let takes_any_keys =
-        mode == CrossSlot::Atomic || mode == CrossSlot::InPieces && is_expandable(spec);
-    let slot = match relay.router.dispatch.of(spec) {
-        Dispatch::Key(at) => {
-            Some(relay.router.map.slot_of_name(spec, request.args.key(usize::from(at))))
-        }
-        _ => match Keys::of(spec, &request.args, &relay.router.map) {
-            Keys::None => None,
-            Keys::OneSlot(slot) => Some(slot),
-            Keys::OneShard(_) | Keys::Scattered if takes_any_keys => None,
-            Keys::OneShard(_) | Keys::Scattered => return Err(CROSS_SLOT),
-        },
+        mode == CrossSlot::Atomic || mode == CrossSlot::InPieces && spec.is(Property::KeyByKey);
+    let slot = match relay.router.keys_of(spec, &request.args) {
+        Keys::None => None,
+        Keys::OneSlot(slot) => Some(slot),
+        Keys::OneShard(_) | Keys::Scattered if takes_any_keys => None,
+        Keys::OneShard(_) | Keys::Scattered => return Err(CROSS_SLOT),
     };
     let watched = client.watch.as_ref().map(|watch| watch.slot);
     let splits = mode != CrossSlot::Refused;
@@ -261,7 +255,7 @@ fn carry_out(relay: &mut Relay, token: Token, transaction: Transaction) {
         }
         relay.links[id].purpose = Purpose::Exec { client: token };
     }
-    relay.send_transaction(to, profile, queue, watch.map(|watch| watch.slot).or(slot), link);
+    relay.send_transaction(to, profile, &queue, watch.map(|watch| watch.slot).or(slot), link);
 }
 
 /// `WATCH key ...`

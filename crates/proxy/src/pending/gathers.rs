@@ -16,7 +16,6 @@ use net::Token;
 use slab::Slab;
 
 use super::all_shards::AllShards;
-use super::expansion::Expansion;
 use super::pieces::Pieces;
 use super::rounds::Rounds;
 use crate::link::profile::ProfileId;
@@ -68,8 +67,6 @@ pub(crate) enum Plan {
     Last,
     /// The replies to a transaction that was carried out in pieces.
     Pieces(Pieces),
-    /// The reply to a transaction in which commands were split.
-    Expansion(Expansion),
     /// A blocking pop with keys in several shards.
     Rounds(Rounds),
     /// A command that waits for entries after the end of a stream.
@@ -105,7 +102,6 @@ impl Plan {
                 Next::Reply(replies.get(1..).unwrap_or_default().concat())
             }
             Plan::Last => Next::Reply(last_reply(&replies.concat()).to_vec()),
-            Plan::Expansion(expansion) => Next::Reply(expansion.combine(replies.concat())),
             Plan::Pieces(pieces) => pieces.next(&replies),
             Plan::Rounds(rounds) => rounds.next(&replies),
             Plan::FromEnd(reading) => reading.next(replies.concat()),

@@ -1,7 +1,6 @@
 //! Work that waits for shards: replies that are made of parts, retries, and lookups of scripts. No sockets.
 
 pub(crate) mod all_shards;
-pub(crate) mod expansion;
 pub(crate) mod gathers;
 pub(crate) mod lookups;
 pub(crate) mod pieces;

@@ -8,22 +8,27 @@
 //!                                                      one reply       -> *3  +OK :3 $1
 //! ```
 //!
-//! With `cross-slot-transactions` each shard carries out its commands as one, and the whole is not atomic. The shard with the
-//! watched keys goes first: if they have changed, the other shards get no request.
+//! With `cross-slot-transactions yes`, each shard runs its commands as a plain MULTI, and the whole is not atomic. MSET, DEL and
+//! their like are split as outside of a transaction. The shard with the watched keys goes first: if these keys have changed, the
+//! other shards get no request. ADR 27 says why no coordinator takes part.
 
+use std::borrow::Cow;
 use std::mem;
 
-use wire::resp::reply::{Protocol, ReplyWriter};
+use catalog::Property;
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::scan::ReplyScanner;
 
 use crate::client::transaction::{Queued, is_message, write_transaction};
 use crate::map::Map;
-use crate::request::last_reply;
-use crate::split::{Next, Part, retry_error};
+use crate::request::{last_reply, parse_commands};
+use crate::split::{self, NOT_SERVED, Next, Part, SplitCommand, retry_error};
 
 #[derive(Debug)]
 pub(crate) struct Pieces {
-    /// The piece that has each command, in the order of the transaction.
+    /// The commands of the client.
+    commands: Vec<Shape>,
+    /// The piece that has each request, in the order of the transaction.
     pieces: Vec<usize>,
     /// The results of the pieces that have run so far.
     results: Vec<Results>,
@@ -33,6 +38,24 @@ pub(crate) struct Pieces {
     messages: Vec<Part>,
     /// The parts that were sent last were the PUBLISH commands.
     are_messages_asked: bool,
+}
+
+/// The requests that a command has become.
+#[derive(Debug)]
+enum Shape {
+    Whole,
+    /// This number of requests, each for another shard.
+    Split(Box<SplitCommand>, usize),
+    /// No request, because the arguments are invalid.
+    Invalid(ErrorReply),
+}
+
+/// A command, or a part of a command, with its shard.
+struct Placed<'q> {
+    shard: usize,
+    request: Cow<'q, [u8]>,
+    /// The request is a message that follows the transaction.
+    is_apart: bool,
 }
 
 /// The replies to the commands of a piece.
@@ -72,47 +95,73 @@ impl Results {
     }
 }
 
+/// Whether the command has keys in several slots, and can run key by key.
+fn may_split(queued: &Queued) -> bool {
+    queued.slot.is_none() && queued.spec.is(Property::KeyByKey)
+}
+
 impl Pieces {
     /// Cuts a transaction into one piece for each shard. `None`: the shard at `home` can run all commands. `is_watched`: that
     /// shard has watched keys.
     pub(crate) fn cut(
         queue: &[Queued],
         map: &Map,
+        protocol: Protocol,
         home: usize,
         is_watched: bool,
     ) -> Option<(Pieces, Vec<Part>)> {
         let place = |queued: &Queued| queued.slot.and_then(|slot| map.owner(slot)).unwrap_or(home);
-        if queue.iter().all(|queued| place(queued) == home) {
+        if queue.iter().all(|queued| place(queued) == home && !may_split(queued)) {
             return None;
         }
-        let is_apart = |queued: &Queued| is_message(queued.spec) && place(queued) != home;
+        let (mut commands, mut placed) = (Vec::new(), Vec::new());
+        for queued in queue {
+            let command = may_split(queued).then(|| parse_commands(&queued.request).swap_remove(0));
+            match command.map(|it| split::begin(queued.spec, &it.args(), map, protocol)) {
+                Some(Ok((split, parts))) => {
+                    commands.push(Shape::Split(Box::new(split), parts.len()));
+                    for Part { shard, request, .. } in parts {
+                        placed.push(Placed { shard, request: request.into(), is_apart: false });
+                    }
+                }
+                Some(Err(error)) if error != NOT_SERVED => commands.push(Shape::Invalid(error)),
+                _ => {
+                    let (shard, request) = (place(queued), Cow::from(&queued.request));
+                    let is_apart = is_message(queued.spec) && shard != home;
+                    commands.push(Shape::Whole);
+                    placed.push(Placed { shard, request, is_apart });
+                }
+            }
+        }
+        if placed.len() == queue.len() && placed.iter().all(|it| it.shard == home) {
+            return None;
+        }
         let mut shards: Vec<usize> = if is_watched { vec![home] } else { Vec::new() };
-        for queued in queue.iter().filter(|queued| !is_apart(queued)) {
-            if !shards.contains(&place(queued)) {
-                shards.push(place(queued));
+        for Placed { shard, .. } in placed.iter().filter(|it| !it.is_apart) {
+            if !shards.contains(shard) {
+                shards.push(*shard);
             }
         }
         let mut parts = Vec::new();
         for shard in &shards {
-            let is_here = |queued: &&Queued| !is_apart(queued) && place(queued) == *shard;
-            let requests = queue.iter().filter(is_here).map(|queued| &*queued.request);
+            let here = placed.iter().filter(|it| !it.is_apart && it.shard == *shard);
+            let requests = here.map(|it| &*it.request);
             let replies = requests.clone().count() + 2;
             parts.push(Part { shard: *shard, request: write_transaction(requests), replies });
         }
         let (mut pieces, mut messages) = (Vec::new(), Vec::new());
-        for queued in queue {
-            if is_apart(queued) {
+        for Placed { shard, request, is_apart } in placed {
+            if is_apart {
                 pieces.push(shards.len() + messages.len());
-                let request = queued.request.clone();
-                messages.push(Part { shard: place(queued), request, replies: 1 });
+                messages.push(Part { shard, request: request.into_owned(), replies: 1 });
             } else {
-                let piece = shards.iter().position(|shard| *shard == place(queued));
+                let piece = shards.iter().position(|it| *it == shard);
                 pieces.push(piece.expect("each shard was noted above"));
             }
         }
         let others = if is_watched { parts.split_off(1) } else { Vec::new() };
-        let results = Vec::new();
-        Some((Pieces { pieces, results, others, messages, are_messages_asked: false }, parts))
+        let (results, are_messages_asked) = (Vec::new(), false);
+        Some((Pieces { commands, pieces, results, others, messages, are_messages_asked }, parts))
     }
 
     /// Takes the replies to the pieces that were sent last.
@@ -133,13 +182,32 @@ impl Pieces {
                 return Next::Ask(mem::take(&mut self.messages));
             }
         }
-        let mut out = Vec::new();
-        // Headers of arrays are the same in both protocols.
-        ReplyWriter::new(&mut out, Protocol::Resp2).array(self.pieces.len());
-        for piece in &self.pieces {
-            self.results[*piece].take(&mut out);
+        Next::Reply(self.reply())
+    }
+
+    /// The reply to the client's EXEC.
+    fn reply(&mut self) -> Vec<u8> {
+        let (mut out, mut pieces) = (Vec::new(), self.pieces.iter());
+        let mut take = |out: &mut Vec<u8>| {
+            self.results[*pieces.next().expect("each request has a piece")].take(out);
+        };
+        // Errors and headers of arrays are the same in both protocols.
+        ReplyWriter::new(&mut out, Protocol::Resp2).array(self.commands.len());
+        for command in &mut self.commands {
+            match command {
+                Shape::Whole => take(&mut out),
+                Shape::Invalid(error) => ReplyWriter::new(&mut out, Protocol::Resp2).error(error),
+                Shape::Split(split, count) => {
+                    let mut replies = vec![Vec::new(); *count];
+                    replies.iter_mut().for_each(&mut take);
+                    match split.next(replies) {
+                        Next::Reply(reply) => out.extend(reply),
+                        Next::Ask(_) => unreachable!("these commands take one round"),
+                    }
+                }
+            }
         }
-        Next::Reply(out)
+        out
     }
 }
 
@@ -170,14 +238,23 @@ mod tests {
     #[test]
     fn one_shard_gets_the_whole() {
         let map = Map::new(&routes(3));
-        assert!(Pieces::cut(&queue(&["set a 1", "ping", "publish a x"]), &map, 2, false).is_none());
+        assert!(
+            Pieces::cut(
+                &queue(&["set a 1", "ping", "publish a x"]),
+                &map,
+                Protocol::Resp2,
+                2,
+                false
+            )
+            .is_none()
+        );
     }
 
     #[test]
     fn messages_follow_a_transaction_that_was_carried_out() {
         let map = Map::new(&routes(3));
         let queue = queue(&["set a 1", "publish c x", "get a"]);
-        let cut = || Pieces::cut(&queue, &map, 2, false).unwrap();
+        let cut = || Pieces::cut(&queue, &map, Protocol::Resp2, 2, false).unwrap();
         let (mut pieces, parts) = cut();
         assert_eq!(shards(&parts), [(2, 4)]);
         let done = b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n$1\r\n1\r\n".to_vec();
@@ -195,7 +272,7 @@ mod tests {
     fn each_shard_carries_out_its_part() {
         let map = Map::new(&routes(3));
         let queue = queue(&["incr a", "incr b", "incr a"]);
-        let (mut pieces, parts) = Pieces::cut(&queue, &map, 2, false).unwrap();
+        let (mut pieces, parts) = Pieces::cut(&queue, &map, Protocol::Resp2, 2, false).unwrap();
         assert_eq!(shards(&parts), [(2, 4), (0, 3)]);
         let replies = [
             "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n:2\r\n",
@@ -206,10 +283,21 @@ mod tests {
     }
 
     #[test]
+    fn commands_with_several_keys_are_split() {
+        let (map, mut queue) = (Map::new(&routes(3)), queue(&["del a b", "mset a 1 b", "incr b"]));
+        (queue[0].slot, queue[1].slot) = (None, None);
+        let (mut pieces, parts) = Pieces::cut(&queue, &map, Protocol::Resp2, 0, false).unwrap();
+        assert_eq!(shards(&parts), [(2, 3), (0, 4)]);
+        let reply = pieces.next(&["*1\r\n:1\r\n", "*2\r\n:1\r\n:7\r\n"].map(Vec::from));
+        let expected = "*3\r\n:2\r\n-ERR wrong number of arguments for 'mset' command\r\n:7\r\n";
+        assert_eq!(reply, Next::Reply(expected.into()));
+    }
+
+    #[test]
     fn the_shard_with_the_watched_keys_decides() {
         let map = Map::new(&routes(3));
         let queue = queue(&["incr b", "publish c x"]);
-        let cut = || Pieces::cut(&queue, &map, 2, true).unwrap();
+        let cut = || Pieces::cut(&queue, &map, Protocol::Resp2, 2, true).unwrap();
         let (mut pieces, parts) = cut();
         assert_eq!(shards(&parts), [(2, 2)]);
         let Next::Ask(parts) = pieces.next(&[b"+OK\r\n*0\r\n".to_vec()]) else { panic!("b") };
@@ -229,7 +317,8 @@ mod tests {
     #[test]
     fn messages_alone_need_no_transaction() {
         let map = Map::new(&routes(3));
-        let (mut pieces, parts) = Pieces::cut(&queue(&["publish b x"]), &map, 2, false).unwrap();
+        let (mut pieces, parts) =
+            Pieces::cut(&queue(&["publish b x"]), &map, Protocol::Resp2, 2, false).unwrap();
         assert!(parts.is_empty());
         let Next::Ask(parts) = pieces.next(&[]) else { panic!("the message is missing") };
         assert_eq!(shards(&parts), [(0, 1)]);

@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use base::NodeId;
+use base::{NodeId, Slot};
 use catalog::{Args, CommandSpec};
 use net::Token;
 use protocol::proxied::Census;
@@ -10,14 +10,16 @@ use wire::resp::reply::ErrorReply;
 
 use super::Relay;
 use crate::client::ReplyMode;
+use crate::client::transaction::{Queued, write_transaction};
 use crate::link::profile::ProfileId;
 use crate::link::queue::{Due, Recipient};
 use crate::link::{LinkId, PATIENCE_MS, Purpose, UNBLOCK};
 use crate::pending::all_shards;
 use crate::pending::gathers::{Answer, PartOptions, Plan};
+use crate::pending::pieces::Pieces;
 use crate::pending::rounds::Rounds;
 use crate::request::{Request, parse_commands, timeout_reply};
-use crate::routing::dispatch::Dispatch;
+use crate::routing::dispatch::{Dispatch, only_reads};
 use crate::split::{self, FromEnd, NOT_SERVED, Next, Part};
 
 const INCOMPLETE: ErrorReply = ErrorReply::new(
@@ -61,13 +63,48 @@ impl Relay {
         }
     }
 
+    /// Sends a transaction that needs no coordinator: to one shard, or in pieces.
+    /// The shard of the slot `home` runs the commands without keys. If the client watches keys, `link` leads to that shard.
+    pub(crate) fn send_transaction(
+        &mut self,
+        to: Recipient,
+        profile: ProfileId,
+        queue: &[Queued],
+        home: Option<Slot>,
+        link: Option<LinkId>,
+    ) {
+        let only_reads = queue.iter().all(|queued| only_reads(queued.spec));
+        let options = PartOptions { only_reads, dedicated_to: None, since_ms: self.env.now_ms };
+        let (map, protocol) = (&self.router.map, self.profiles.protocol(profile));
+        let home = home.and_then(|slot| map.owner(slot)).unwrap_or_else(|| map.any());
+        let (plan, parts) = match Pieces::cut(queue, map, protocol, home, link.is_some()) {
+            Some((pieces, parts)) => {
+                self.settle_client_of(to);
+                (Plan::Pieces(pieces), parts)
+            }
+            None => {
+                let request = write_transaction(queue.iter().map(|queued| &*queued.request));
+                (Plan::Last, vec![Part { shard: home, request, replies: queue.len() + 2 }])
+            }
+        };
+        let answer = Answer { to, profile: self.profiles.share(profile), options, plan };
+        self.gather_by(answer, parts, link);
+    }
+
+    /// Stops the client's input until all requests in flight are answered.
+    pub(super) fn settle_client_of(&mut self, to: Recipient) {
+        if let Some(client) = self.gathers.client_of(to).and_then(|it| self.clients.get_mut(it)) {
+            client.flow.must_settle = true;
+        }
+    }
+
     /// Sends these parts, and completes the answer when all parts have replies.
     pub(crate) fn gather(&mut self, answer: Answer, parts: Vec<Part>) {
         self.gather_by(answer, parts, None);
     }
 
     /// Like [`Relay::gather`]. If there is a `link`, all parts are sent on that link.
-    pub(crate) fn gather_by(&mut self, answer: Answer, parts: Vec<Part>, link: Option<LinkId>) {
+    fn gather_by(&mut self, answer: Answer, parts: Vec<Part>, link: Option<LinkId>) {
         let (profile, options) = (answer.profile, answer.options);
         let may_lag = matches!(&answer.plan, Plan::Split(split) if split.may_lag);
         let reader = if may_lag { self.gathers.client_of(answer.to) } else { None };
@@ -232,10 +269,7 @@ impl Relay {
             self.profiles.release(answer.profile);
             return self.deliver_error(answer.to, 1, &INCOMPLETE);
         }
-        let client = self.gathers.client_of(answer.to);
-        if let Some(client) = client.and_then(|token| self.clients.get_mut(token)) {
-            client.flow.must_settle = true;
-        }
+        self.settle_client_of(answer.to);
         self.gathers.unrouted.push(answer);
     }
 

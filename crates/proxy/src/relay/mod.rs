@@ -19,7 +19,6 @@ mod locks;
 mod loss;
 pub(crate) mod messages;
 mod notes;
-mod pieces;
 mod receive;
 mod replicas;
 mod retry;

@@ -17,19 +17,20 @@ use net::Token;
 use wire::resp::reply::ErrorReply;
 
 use super::Relay;
+use crate::client::transaction::Queued;
 use crate::link::profile::ProfileId;
 use crate::link::queue::{Due, Recipient};
 use crate::link::{PATIENCE_MS, RETRY_MS};
 use crate::map::parse_moved_grouping;
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::pending::retries::Retry;
-use crate::pending::{expansion, rounds};
+use crate::pending::rounds;
 use crate::request::refusal::{Refusal, refusal};
 use crate::request::{
     Command, Request, is_transaction, parse_commands, split_replies, timeout_reply,
 };
 use crate::routing::Destination;
-use crate::routing::dispatch::Dispatch;
+use crate::routing::dispatch::{Dispatch, Keys};
 use crate::settings::CrossSlot;
 use crate::split::reads_streams;
 
@@ -82,10 +83,7 @@ impl Relay {
     }
 
     fn schedule_retry(&mut self, retry: Retry, at_ms: u64) {
-        let token = self.gathers.client_of(retry.due.to);
-        if let Some(client) = token.and_then(|token| self.clients.get_mut(token)) {
-            client.flow.must_settle = true;
-        }
+        self.settle_client_of(retry.due.to);
         self.retries.push(retry, at_ms);
     }
 
@@ -189,6 +187,14 @@ impl Relay {
             && matches!(self.gathers.plans_above(due.to).next(), Some(Plan::Last | Plan::Pieces(_)))
     }
 
+    /// Restores the entry that a command had in the queue of its transaction.
+    fn requeue(&self, command: &Command) -> Option<Queued> {
+        let spec = command.spec?;
+        let keys = self.router.keys_of(spec, &command.args());
+        let slot = if let Keys::OneSlot(slot) = keys { Some(slot) } else { None };
+        Some(Queued { spec, request: command.bytes.clone(), slot })
+    }
+
     /// Sends a retry to the shard that has its keys now. Returns the retry if no shard has them.
     fn send_retry(&mut self, retry: Retry) -> Option<Retry> {
         let commands = parse_commands(&retry.request);
@@ -219,13 +225,9 @@ impl Relay {
                 if is_indivisible && self.env.view.settings.cross_slot == CrossSlot::Atomic {
                     self.coordinate(due.to, profile, request, None, dedicated_to);
                 } else if self.may_cut_again(&commands, due) {
-                    let mut queue: Vec<_> = commands
-                        .into_iter()
-                        .skip(1)
-                        .filter_map(|it| expansion::queued(it, &self.router.map))
-                        .collect();
-                    queue.pop();
-                    self.send_transaction(due.to, profile, queue, None, None);
+                    let inner = commands[1..commands.len() - 1].iter();
+                    let queue = Vec::from_iter(inner.filter_map(|it| self.requeue(it)));
+                    self.send_transaction(due.to, profile, &queue, None, None);
                 } else if let Some(spec) = only.filter(may_part) {
                     let Due { to, only_reads, since_ms, .. } = due;
                     let options = PartOptions { only_reads, dedicated_to, since_ms };

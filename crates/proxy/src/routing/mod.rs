@@ -145,6 +145,14 @@ impl Router {
         }
     }
 
+    /// Where the keys of a command are. The channel of a message counts as a key.
+    pub(crate) fn keys_of(&self, spec: &CommandSpec, args: &Args<'_>) -> Keys {
+        match self.dispatch.of(spec) {
+            Dispatch::Key(at) => Keys::OneSlot(self.map.slot_of_name(spec, args.key(at.into()))),
+            _ => Keys::of(spec, args, &self.map),
+        }
+    }
+
     pub(crate) fn reach_of(&self, spec: &'static CommandSpec, args: &Args<'_>) -> Option<Reach> {
         let mut reach = self.reach_on(spec, None);
         let mut add = |at: usize| {
