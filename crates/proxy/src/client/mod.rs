@@ -293,6 +293,11 @@ impl Client {
             && self.deferred.is_none()
     }
 
+    /// Whether the proxy has parsed requests of the client that are not sent yet.
+    pub(crate) fn is_held(&self) -> bool {
+        self.deferred.is_some() || self.flow.batch.is_some()
+    }
+
     /// Defers a request until the returned recipient has an answer.
     pub(crate) fn inquire(&mut self, request: &[u8]) -> Recipient {
         (self.deferred, self.flow.inquiry) = (Some(request.to_vec()), Inquiry::Running);

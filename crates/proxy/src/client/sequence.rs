@@ -56,6 +56,14 @@ impl Sequence {
         Some(item)
     }
 
+    /// The transaction, unless the transaction has begun.
+    pub(crate) fn waiting_transaction(&self) -> Option<&Transaction> {
+        self.items.iter().find_map(|item| match item {
+            Item::Transaction(transaction) => Some(&**transaction),
+            Item::Beside(..) => None,
+        })
+    }
+
     #[cold]
     pub(crate) fn take_reply(&mut self, number: u64, reply: &[u8]) {
         match self.running.take_if(|(running, _)| *running == number) {

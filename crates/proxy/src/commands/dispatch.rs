@@ -151,7 +151,8 @@ fn admit(
         transaction::enqueue(relay, token, spec, request);
         return false;
     }
-    let queue = client.transaction.as_ref().map(|transaction| &transaction.queue);
+    let waiting = client.sequence.as_ref().and_then(|sequence| sequence.waiting_transaction());
+    let queue = waiting.or(client.transaction.as_deref()).map(|transaction| &transaction.queue);
     let is_held = |pause: Pause| match queue {
         Some(queue) if spec.is(Property::Exec) => queue.iter().any(|it| pause.holds(it.spec)),
         _ => pause.holds(spec),

@@ -217,14 +217,16 @@ pub(super) fn may_overtake_batch(
     false
 }
 
-/// Sends the client's batch if all other requests are answered. Returns `false` while a batch waits.
+/// Sends the client's batch if all other requests are answered, and no CLIENT PAUSE is in force. Returns `false` while a batch waits.
 #[inline]
 pub(crate) fn send_batch(relay: &mut Relay, token: Token) -> bool {
     let Some(Client { flow, replies, profile, .. }) = relay.clients.get_mut(token) else {
         return false;
     };
     // A mute client was cut off after a failed write.
-    let is_due = |batch: &mut Box<Batch>| replies.unanswered() == batch.count() && !flow.is_mute;
+    let is_due = |batch: &mut Box<Batch>| {
+        replies.unanswered() == batch.count() && !flow.is_mute && relay.env.pause.is_none()
+    };
     let Some(batch) = flow.batch.take_if(is_due) else { return flow.batch.is_none() };
     (flow.ordered, flow.written) = (Keys::Scattered, Keys::None);
     let profile = *profile;

@@ -93,6 +93,7 @@ impl Worker {
 fn is_idle(relay: &Relay, client: &Client, silent_ms: u64) -> bool {
     let timeout = relay.env.view.settings.timeout;
     let is_waiting = client.replies.due() > 0
+        || client.is_held()
         || client.is_subscribed()
         || relay.links.has_monitor(&client.links);
     !timeout.is_zero() && !is_waiting && u128::from(silent_ms) > timeout.as_millis()
@@ -134,7 +135,7 @@ fn dismiss_all(relay: &mut Relay) {
 /// Clients that wait for the end of a pause.
 fn count_paused(relay: &Relay) -> u64 {
     match relay.env.pause {
-        Some(_) => relay.clients.iter().filter(|client| client.deferred.is_some()).count() as u64,
+        Some(_) => relay.clients.iter().filter(|client| client.is_held()).count() as u64,
         None => 0,
     }
 }

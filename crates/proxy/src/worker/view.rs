@@ -67,7 +67,7 @@ impl Worker {
 
     /// Lists the clients that a pause may have held back.
     pub(super) fn wake_deferred(&mut self) {
-        let held = self.relay.clients.iter().filter(|client| client.deferred.is_some());
+        let held = self.relay.clients.iter().filter(|client| client.is_held());
         let held: Vec<Token> = held.map(|client| client.token).collect();
         if !held.is_empty() {
             // INFO counts these clients as blocked until the next beat reports otherwise.

@@ -6,6 +6,9 @@ use base::{Grouping, Slot};
 use protocol::proxied::Note;
 
 use super::bench::Bench;
+use crate::client::Client;
+use crate::commands::pause;
+use crate::hub::Pause;
 
 /// Whether the last command waits while the first command, at the shard of `a`, has no reply.
 fn waits(order: &str, lines: &[&str]) -> bool {
@@ -17,12 +20,7 @@ fn waits_at(mut bench: Bench, lines: &[&str]) -> bool {
     let mut client = bench.connect();
     client.send(lines);
     bench.until("the first command arrives", |bench| !bench.heard(2).is_empty());
-    let waits = bench
-        .worker
-        .relay
-        .clients
-        .iter()
-        .any(|it| it.deferred.is_some() || it.flow.batch.is_some());
+    let waits = bench.worker.relay.clients.iter().any(Client::is_held);
     if waits {
         bench.shards[2].say("+OK\r\n");
     }
@@ -96,6 +94,31 @@ fn a_batch_follows_new_routes_also_after_its_client_has_left() {
     });
     bench.shards[2].say("+OK\r\n");
     bench.until("the push arrives", |bench| bench.heard(1) == ["RPUSH b 1"]);
+}
+
+#[test]
+fn a_pause_holds_a_write_that_has_waited_for_earlier_replies() {
+    for lines in [&["SET a 1", "RPUSH b 1"][..], &["MULTI", "WAIT 0 0", "RPUSH b 1", "EXEC"]] {
+        let mut bench = Bench::new(&[("proxy-order", "data-first")]);
+        let (mut writer, mut reader) = (bench.connect(), bench.connect());
+        let has_pushed = |bench: &mut Bench| bench.heard(0).iter().any(|it| it == "RPUSH b 1");
+        writer.send(lines);
+        bench.until("the push waits", |it| it.worker.relay.clients.iter().any(Client::is_held));
+        pause::apply(&bench.hub, Some(Pause { until_ms: u64::MAX, is_all: false }));
+        bench.until("the earlier replies arrive", |bench| {
+            bench
+                .worker
+                .relay
+                .clients
+                .iter()
+                .all(|client| client.replies.unanswered() == u64::from(client.flow.batch.is_some()))
+        });
+        reader.send(&["GET b"]);
+        bench.expect(&mut reader, "+OK\r\n");
+        assert!(!has_pushed(&mut bench), "{lines:?}");
+        pause::apply(&bench.hub, None);
+        bench.until("the push arrives", has_pushed);
+    }
 }
 
 #[test]
