@@ -487,7 +487,7 @@ impl Hub {
         self.ids.is_bound(id) && self.outbox.get().is_none()
     }
 
-    /// The proxy that is asked first about a client that is not here.
+    /// The proxy that issued the client's id, where a search for a remote client begins. `None`: the client cannot be remote.
     pub(crate) fn other_proxy_of(&self, id: u64) -> Option<ProxyId> {
         let is_elsewhere = self.others().proxies > 0 && self.find_client(id).is_none();
         (is_elsewhere && !self.ids.is_bound(id)).then(|| proxy_of_client(id))

@@ -18,7 +18,7 @@ const PREFIX_BYTES_MIN: usize = 3;
 #[derive(Debug)]
 struct Family {
     common: Vec<u8>,
-    /// `common` is shared by different keys, and so contains no id of a job.
+    /// The family has several distinct keys, so their common prefix contains no job id.
     has_several: bool,
 }
 
