@@ -163,14 +163,17 @@ pub fn proxy_orders(desired: &State, host: &str) -> Vec<ProxyOrder> {
     desired.proxies_on(host).filter_map(order).collect()
 }
 
-/// Orders to remove what a host that was silent still has of deleted instances. These depend on its report as well.
+/// Orders to remove the deleted nodes that a host still has, after a silence or on an older disk. These depend on its report as well.
 ///
 /// Only for nodes that are known to be deleted. One that the state merely does not know may hold the only copy of its data: that of a
 /// host that was taken for lost, or of an instance that was created after the backup that is now the state.
+/// For the same reason, a retired node stays while its shard has no master.
 pub fn removals(desired: &State, report: &HostReport) -> Vec<NodeOrder> {
+    let former_shard = |node: NodeId| desired.shards.get(desired.retired_from.get(&node)?);
     let is_left = |told: &&NodeReport| {
         desired.deleted_nodes.get(&told.node) == Some(&report.host)
             && told.process != ProcessState::Removed
+            && former_shard(told.node).is_none_or(|shard| shard.master().is_some())
     };
     let removed = |told: &NodeReport| NodeOrder::bare(told.node, Role::Removed);
     report.nodes.iter().filter(is_left).map(removed).collect()

@@ -96,6 +96,8 @@ capabilities! {
     MovingHosts = "moving-hosts", [];
     /// The Raft command for an event that names how to undo a removal of keys in all regions.
     GlobalUndo = "global-undo", [];
+    /// The state remembers retired nodes, which an older disk may bring back.
+    RetiredNodes = "retired-nodes", [];
     /// The Raft command for a host that is back after a takeover without zones.
     HostTakeover = "host-takeover", [];
     /// The Raft command that begins a timeline because a store has newer ops than the nodes.

@@ -67,7 +67,7 @@ use crate::users::model::{AuditState, PeopleState};
 pub const EVENTS_COUNT_MAX: usize = 512;
 /// Hosts that may join.
 pub const HOSTS_COUNT_MAX: usize = 1024;
-/// Nodes of deleted instances that are remembered. Data of older ones stays where it is.
+/// Deleted nodes that are remembered. Data of older nodes stays where it is.
 pub(crate) const DELETED_NODES_COUNT_MAX: usize = 4096;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -170,9 +170,12 @@ pub struct State {
     /// By undeleted instance: the hosts that had its proxies, and have not got them back yet.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_proxy_hosts: BTreeMap<String, Vec<String>>,
-    /// Nodes of deleted instances, with their hosts. A host that was silent then may still have their data.
+    /// Nodes whose data is given up, with their hosts. A host that was silent then, or whose disk goes back, may still have that data.
     #[serde(default)]
     pub deleted_nodes: BTreeMap<NodeId, String>,
+    /// The deleted nodes that a shard has retired, each with that shard.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retired_from: BTreeMap<NodeId, ShardId>,
     /// The failure that a person provokes at present.
     #[serde(default)]
     pub drill: Option<Drill>,

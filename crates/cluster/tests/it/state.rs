@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use api::{
-    Agent, Cause, Edition, Ending, EventKind, HostReport, MoveRecord, NodeReport, Place, ProcessId,
-    ProcessState, ReportNumber, Role, Source,
+    Agent, Capabilities, Cause, Edition, Ending, EventKind, HostReport, MoveRecord, NodeReport,
+    Place, ProcessId, ProcessState, ReportNumber, Role, Source,
 };
 use base::{ClusterId, Durability, Epoch, Incarnation, NodeId, ShardId, UnixMs};
 use cluster::hosts::model::Invite;
@@ -549,6 +549,30 @@ fn a_node_leaves_only_a_shard_that_has_one_too_many() {
     apply(&mut state, forget(2)).expect("removed");
     assert!(matches!(apply(&mut state, forget(3)), Err(Rejected::Conflict(_))));
     assert_eq!(state.shards[&SHARD].nodes, [1, 3, 4].map(NodeId));
+}
+
+#[test]
+fn a_retired_node_on_an_older_disk_is_removed_while_its_shard_has_a_master() {
+    let (mut state, node) = (world(), NodeId(2));
+    let report = returned(&state.nodes[&node].host, &[(node.0, ProcessState::Absent)]);
+    let removed = |state: &State| Vec::from_iter(removals(state, &report).iter().map(|it| it.node));
+    apply(&mut state, Command::SetReplicas { name: "cache".into(), replicas: 1 }).expect("fewer");
+    let retire = Command::RetireNode { shard: SHARD, epoch: Epoch(1), node, reason: String::new() };
+    apply(&mut state, retire).expect("one too many");
+
+    let mut released = state.clone();
+    apply(&mut released, Command::ForgetNode { node }).expect("retired");
+    assert!(released.deleted_nodes.is_empty(), "the log of a released version replays unchanged");
+
+    apply(&mut state, Command::SetCapabilities { common: Capabilities::ALL }).expect("upgraded");
+    apply(&mut state, Command::ForgetNode { node }).expect("retired");
+    assert_eq!(removed(&state), [node]);
+
+    let mut state = state.after_loss();
+    assert!(removed(&state).is_empty(), "the node may have the last copy");
+    apply(&mut state, Command::DeleteInstance { name: "cache".into() }).expect("delete");
+    apply(&mut state, Command::PurgeInstance { name: "cache".into() }).expect("purge");
+    assert_eq!(removed(&state), [node]);
 }
 
 #[test]

@@ -70,5 +70,6 @@ impl State {
         while self.deleted_nodes.len() > DELETED_NODES_COUNT_MAX {
             self.deleted_nodes.pop_first();
         }
+        self.retired_from.retain(|node, _| self.deleted_nodes.contains_key(node));
     }
 }

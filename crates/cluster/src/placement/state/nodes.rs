@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{EventKind, ReportNumber};
+use api::{Capability, EventKind, ReportNumber};
 use base::{Epoch, Incarnation, NodeId, ShardId, UnixMs};
 
 use crate::placement::choice::{Side, Spot};
@@ -131,13 +131,7 @@ impl State {
             Command::RetireNode { shard, epoch, node, reason } => {
                 self.retire_node(at, (*shard, *epoch), *node, reason)
             }
-            Command::ForgetNode { node } => {
-                if !self.node_mut(*node)?.retired {
-                    return Err(Rejected::Conflict(format!("{node} belongs to a shard")));
-                }
-                self.nodes.remove(node);
-                Ok(None)
-            }
+            Command::ForgetNode { node } => self.forget_node(*node),
             Command::SetPriority { node, priority } => self.set_priority(at, *node, *priority),
             Command::PreferZone { name, zone } => self.prefer_zone(at, name, zone),
             other => unreachable!("{other:?} is about no node"),
@@ -241,6 +235,21 @@ impl State {
         retired.retired = true;
         let message = format!("{id} gives up {node} on host {}: {reason}", retired.host);
         Ok(Some(self.leave_event(at, EventKind::NodeRetired, Some(id), message)))
+    }
+
+    /// Records a retired node as deleted, because an older disk may bring that node back.
+    fn forget_node(&mut self, id: NodeId) -> Result<Option<u64>, Rejected> {
+        if !self.node_mut(id)?.retired {
+            return Err(Rejected::Conflict(format!("{id} belongs to a shard")));
+        }
+        let node = self.nodes.remove(&id).expect("looked up above");
+        // Config servers without this capability keep no record, and all servers must reach the same state.
+        if self.capabilities.common.has(Capability::RetiredNodes) {
+            self.deleted_nodes.insert(id, node.host);
+            self.retired_from.insert(id, node.shard);
+            self.trim_deleted_nodes();
+        }
+        Ok(None)
     }
 
     /// The node went down with its host, says a person. If it was master, the mastership is vacant from now on; what only it
