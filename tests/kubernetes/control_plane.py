@@ -90,14 +90,7 @@ class ControlPlane:
         kubectl("config set-credentials test --token test")
         kubectl(f"config set-context test --cluster test --user test --namespace {NAMESPACE}")
         kubectl("config use-context test")
-        shared = "--kubeconfig kubeconfig --leader-elect=false --secure-port 0"
-        self.start("kube-scheduler", shared)
-        self.start(
-            "kube-controller-manager",
-            f"{shared} --controllers *,-node-lifecycle-controller --flex-volume-plugin-dir {scratch}/flex"
-            # By default, a deleted namespace whose pods end slowly is checked again only after five minutes.
-            " --namespace-sync-period 5s",
-        )
+        self.start_controllers()
         create_namespace()
         for number in range(NODES):
             name, room = f"node{number}", {"cpu": "8", "memory": "32Gi", "pods": "20"}
@@ -127,6 +120,21 @@ class ControlPlane:
             --feature-gates PodTopologyLabelsAdmission=true""",
         )
         eventually("the API server is ready", lambda: self.open("GET", "/readyz").read(), 300)
+
+    def start_controllers(self):
+        shared = "--kubeconfig kubeconfig --leader-elect=false --secure-port 0"
+        self.scheduler = self.start("kube-scheduler", shared)
+        self.controller_manager = self.start(
+            "kube-controller-manager",
+            f"{shared} --controllers *,-node-lifecycle-controller --flex-volume-plugin-dir {self.scratch}/flex"
+            # By default, a deleted namespace whose pods end slowly is checked again only after five minutes.
+            " --namespace-sync-period 5s",
+        )
+
+    def kill(self):
+        """In a real cluster the controllers end with the API server, because they lose their Leases."""
+        for process in [self.api_server, self.scheduler, self.controller_manager]:
+            process.kill()
 
     def open(self, method, path, body=None, timeout=10):
         kind = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"

@@ -297,6 +297,8 @@ def stale_names():
     wait_hosts()
     settle()
     assert "pollux-hosts.missing" in kubelet.slices.objects
+    current = {f"{pod.ip} {pod.name}.pollux-hosts" for pod in hosts()}
+    eventually("DNS has no former address", lambda: set((kubelet.etc / "hosts").read_text().splitlines()) == current)
     kubectl("patch service pollux-hosts -p", json.dumps({"spec": {"selector": selector}}))
     wait("endpointslice/pollux-hosts.missing", "delete")
 
@@ -344,7 +346,7 @@ def control_plane_away():
     kubelet.held.update(pod.name for pod in operators)
     for pod in operators:
         pod.kill()
-    plane.api_server.kill()
+    plane.kill()
     # The length of the outage.
     time.sleep(60)
     settle()
@@ -354,6 +356,7 @@ def control_plane_away():
         master().kill(keeps_address=True)
         eventually("the pod is back", lambda: all(pod.is_ready for pod in hosts()))
     plane.start_api_server()
+    plane.start_controllers()
     kubelet.held.clear()
 
 

@@ -3,12 +3,15 @@
 //! DNS takes the names of the hosts from the EndpointSlices of their headless Service. The controller that writes these slices
 //! can stall after an outage of the API server. Pods that all restart then would never find each other, so the operator adds
 //! a slice with the missing addresses. It removes that slice when the controller has caught up.
+//!
+//! A name has the addresses of all slices, and a request may spend its whole timeout on a dead address. So the operator also
+//! removes the former addresses of these hosts from the controller's slices. A working controller would do the same.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::json;
 
@@ -34,8 +37,8 @@ async fn update(context: &Context, missed_before: &Records) -> Result<Records, E
     // The dot keeps this name apart from the slices of instances, which are named as their Services.
     let name = format!("{service}.missing");
     let (own, others): (Vec<_>, Vec<_>) = slices.into_iter().partition(|it| it.name_any() == name);
-    let own = records(own);
-    let missing = &Records::from_iter(pods.into_iter().filter_map(record)) - &records(others);
+    let own = records(&own);
+    let missing = &Records::from_iter(pods.into_iter().filter_map(record)) - &records(&others);
     let wanted = &missing & &(missed_before | &own);
     match wanted.first() {
         _ if wanted == own => {}
@@ -60,7 +63,20 @@ async fn update(context: &Context, missed_before: &Records) -> Result<Records, E
             context.apply::<EndpointSlice>(&name, slice).await?;
         }
     }
+    for slice in &others {
+        let kept = Vec::from_iter(slice.endpoints.iter().filter(|it| !is_replaced(it, &wanted)));
+        if kept.len() < slice.endpoints.len() {
+            context.edit(slice, json!({"endpoints": kept})).await?;
+        }
+    }
     Ok(missing)
+}
+
+/// Whether `wanted` has an address of the same family for the host of this endpoint.
+fn is_replaced(endpoint: &Endpoint, wanted: &Records) -> bool {
+    published(endpoint).is_some_and(|(host, former)| {
+        wanted.iter().any(|(name, ip)| *name == host && ip.is_ipv6() == former.is_ipv6())
+    })
 }
 
 fn record(pod: Pod) -> Option<(String, IpAddr)> {
@@ -68,7 +84,10 @@ fn record(pod: Pod) -> Option<(String, IpAddr)> {
     Some((pod.metadata.name?, status.pod_ip?.parse().ok()?))
 }
 
-fn records(slices: Vec<EndpointSlice>) -> Records {
-    let endpoints = slices.into_iter().flat_map(|slice| slice.endpoints);
-    endpoints.filter_map(|it| Some((it.hostname?, it.addresses.first()?.parse().ok()?))).collect()
+fn published(endpoint: &Endpoint) -> Option<(String, IpAddr)> {
+    Some((endpoint.hostname.clone()?, endpoint.addresses.first()?.parse().ok()?))
+}
+
+fn records(slices: &[EndpointSlice]) -> Records {
+    slices.iter().flat_map(|slice| &slice.endpoints).filter_map(published).collect()
 }
