@@ -126,7 +126,9 @@ class ControlPlane:
         self.scheduler = self.start("kube-scheduler", shared)
         self.controller_manager = self.start(
             "kube-controller-manager",
-            f"{shared} --controllers *,-node-lifecycle-controller --flex-volume-plugin-dir {self.scratch}/flex"
+            f"{shared} --flex-volume-plugin-dir {self.scratch}/flex"
+            # The step stale-names removes a selector. Mirroring would then write slices, unlike a stalled controller.
+            " --controllers *,-node-lifecycle-controller,-endpointslice-mirroring-controller"
             # By default, a deleted namespace whose pods end slowly is checked again only after five minutes.
             " --namespace-sync-period 5s",
         )
