@@ -245,13 +245,16 @@ impl Keyspace {
         }
         let Some(recording) = self.recording.as_deref_mut() else { return false };
         let room = UNDO_BYTES_MAX.saturating_sub(recording.pending.bytes).max(SMALL_UNDO_BYTES);
-        let (start, mut encoded) = (recording.undo.len(), Vec::new());
-        store::undo(&self.store, db, effect, &mut |db, inverse| {
-            if recording.undo.len() - start <= room {
+        let (start, mut encoded, mut bytes) = (recording.undo.len(), Vec::new(), 0);
+        store::undo(&self.store, db, effect, &mut |db, inverse| match inverse {
+            _ if bytes > room => {}
+            // A long string comes in one piece, and its copy would only delay the refusal.
+            Effect::SetString { value, .. } if bytes + value.len() > room => bytes += value.len(),
+            _ => {
                 recording.push(db, &inverse, &mut encoded);
+                bytes = recording.undo.len() - start;
             }
         });
-        let bytes = recording.undo.len() - start;
         let is_applied = bytes <= room || recording.part.is_none();
         // A trial that reaches its bound ends before this effect.
         let ends_trial =
