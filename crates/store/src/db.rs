@@ -34,7 +34,7 @@ const TABLES_AHEAD: usize = 24;
 const BUCKETS_AHEAD: usize = 12;
 
 /// Share of a table's buckets that falls on one key, for MEMORY USAGE.
-const CELL_BYTES: usize = 14;
+const CELL_BYTES: usize = 12;
 
 /// One database.
 #[derive(Debug, Default)]
