@@ -206,9 +206,13 @@ impl Slots {
         self.next_cursor(slot, next)
     }
 
-    /// As [`scan`](Self::scan), for visitors that change flags of the entries.
-    pub(crate) fn scan_mut(&mut self, cursor: u64, visit: impl FnMut(&mut Entry)) -> u64 {
-        let Some((slot, position)) = self.resume(cursor) else { return 0 };
+    /// As [`scan`](Self::scan), from the result of [`resume_in`](Self::resume_in), for visitors that change flags of the entries.
+    pub(crate) fn scan_mut(
+        &mut self,
+        slot: Slot,
+        position: u64,
+        visit: impl FnMut(&mut Entry),
+    ) -> u64 {
         let next = self.table_mut(slot).map_or(0, |table| table.scan_mut(position, visit));
         self.next_cursor(slot, next)
     }
@@ -227,18 +231,20 @@ impl Slots {
 
     /// As [`scan`](Self::scan), in these slots only.
     pub(crate) fn scan_in(&self, slots: &SlotSet, cursor: u64, visit: impl FnMut(&Entry)) -> u64 {
-        let mut cursor = cursor;
-        while let Some((slot, position)) = self.resume(cursor) {
+        let Some((slot, position)) = self.resume_in(slots, cursor) else { return 0 };
+        let next = self.table(slot).map_or(0, |table| table.scan(position, visit));
+        self.next_cursor(slot, next)
+    }
+
+    /// As [`resume`](Self::resume), in these slots only.
+    pub(crate) fn resume_in(&self, slots: &SlotSet, mut cursor: u64) -> Option<(Slot, u64)> {
+        loop {
+            let (slot, position) = self.resume(cursor)?;
             if slots.contains(slot) {
-                let next = self.table(slot).map_or(0, |table| table.scan(position, visit));
-                return self.next_cursor(slot, next);
+                return Some((slot, position));
             }
-            cursor = self.next_cursor(slot, 0);
-            if cursor == 0 {
-                break;
-            }
+            cursor = slots.first_member(slot)?.cursor();
         }
-        0
     }
 
     /// As [`scan`](Self::scan), up to where slot `end` begins.

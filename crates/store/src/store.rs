@@ -4,7 +4,7 @@
 //! (a command, a replica and log replay alike) and [`Store::load`] (a snapshot file).
 
 use base::buffer::Shared;
-use base::{Grouping, UnixMs};
+use base::{Grouping, SlotSet, UnixMs};
 use wire::effect::Effect;
 
 use crate::access::Access;
@@ -239,7 +239,16 @@ impl Store {
     /// Begins an image of this very moment, to be delivered to `sink` by [`walk`](Self::walk) and by
     /// changes.
     pub fn begin_snapshot(&mut self, sink: Box<dyn SnapshotSink>) -> Result<(), SnapshotRunning> {
-        self.env.capture.begin(sink)?;
+        self.begin_snapshot_of(SlotSet::all(), sink)
+    }
+
+    /// As [`begin_snapshot`](Self::begin_snapshot), of these slots only. Keys of other slots cost nothing.
+    pub fn begin_snapshot_of(
+        &mut self,
+        slots: SlotSet,
+        sink: Box<dyn SnapshotSink>,
+    ) -> Result<(), SnapshotRunning> {
+        self.env.capture.begin(slots, sink)?;
         for (number, db) in (0..).zip(&mut self.dbs) {
             db.image = number;
         }

@@ -325,7 +325,7 @@ fn global(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     let bytes = words.get(1).copied().unwrap_or_default();
     let is_full = cx.node.eviction.is_overfull(&cx.node.env, &cx.node.front, keys, bytes.len());
     keys.global_mut().into_iter().for_each(|global| global.shard.is_full = is_full);
-    match cx.node.regions.call(&call, bytes, keys, role, may_write)? {
+    match cx.node.regions.call(&call, bytes, keys, role, &cx.node.env.counters, may_write)? {
         Some(answer) => cx.command.reply.bulk(&answer),
         None => cx.command.reply.ok(),
     }
