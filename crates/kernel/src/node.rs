@@ -17,6 +17,7 @@ mod cuts;
 mod direct;
 mod grouping;
 mod routes;
+mod state_watch;
 pub(crate) mod transactions;
 
 use std::time::Duration;
@@ -85,6 +86,7 @@ pub struct Node {
     direct_use: direct::DirectUse,
     /// Settings are those of an instance, and change in its config servers. `None`: they are this node's own.
     pub(crate) instance: Option<Box<InstanceSettings>>,
+    state_watch: Option<state_watch::StateWatch>,
     pub scripts: Scripts,
     pub(crate) departure: Departure,
     pub(crate) eviction: Eviction,
@@ -125,6 +127,7 @@ impl Node {
             grouping_ahead: None,
             direct_use: direct::DirectUse::default(),
             instance: None,
+            state_watch: None,
             scripts: Scripts::default(),
             departure: Departure::default(),
             eviction: Eviction::default(),

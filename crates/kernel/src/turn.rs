@@ -703,6 +703,7 @@ impl Executor {
             }
             self.look_after_clients();
             self.wake_claimers();
+            self.node.notify_agent(&self.keys);
             self.node.front.proxies.expire(monotonic_clock());
             self.node.front.send_to_proxies();
             self.node.front.show_lines(&mut self.node.env);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   HELLO 1 <cluster> <shard> <from> <incarnation> <epoch> <secret>      first; identity goes both ways
-//!   STATE                                            bulk: JSON of protocol::message::NodeState
+//!   STATE [NOTIFY]                                   bulk: JSON of protocol::message::NodeState; see crate::node::state_watch
 //!   TOPKEYS                                          bulk: JSON of protocol::message::TopKeys
 //!   METRICS                                          bulk: JSON object with figures by name: see base::metric
 //!   CLIENT                                           by an agent or a config server: the connection becomes that of a client who may do
@@ -185,7 +185,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         | Verb::Rejoin
         | Verb::Delivered) => return proxy_clients::run(cx, peer, verb, &words),
         Verb::Routes => routes(cx, &words)?,
-        Verb::State => return state(cx),
+        Verb::State => return state(cx, &words),
         Verb::TopKeys => return top_keys(cx),
         Verb::Metrics => return metrics(cx),
         Verb::Client if !words.is_empty() => return with_ticket(cx, peer, &words),
@@ -294,7 +294,10 @@ pub(crate) fn greet(replication: &Replication, reply: &mut ReplyWriter<'_>) {
     }
 }
 
-fn state(cx: &mut NodeContext<'_>) -> CmdResult {
+fn state(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
+    if words == [Verb::NOTIFY.as_bytes()] {
+        cx.node.watch_state(cx.command.session, cx.command.keys);
+    }
     // Taken out so that it can look at the rest of the node.
     let mut replication = cx.node.replication.take().expect("a node of a cluster");
     let state = replication.state(cx.node, cx.command.keys, monotonic_clock());

@@ -614,3 +614,13 @@ fn clients_cannot_end_the_links_of_the_cluster() {
     // Its connection is the one that it had.
     assert_eq!(agent.state().role, NodeRole::Master);
 }
+
+#[test]
+fn a_node_notifies_an_idle_agent_of_the_first_write() {
+    let (_dir, node, mut agent) = one_node();
+    let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
+    let mut idle = node.agent().into_link();
+    idle.say("POLLUX STATE NOTIFY");
+    client.say("SET key 1");
+    assert_eq!(text(&idle.receive().unwrap().0), "CHANGED");
+}
