@@ -410,6 +410,7 @@ impl Log {
 
     /// Waits until `opid` is durable, whatever the policy; false when the log fails or stops before.
     pub fn wait_durable(&self, opid: u64) -> bool {
+        self.shared.tail.urge(opid);
         self.shared.sync.wait_durable(&self.shared.progress, opid)
     }
 

@@ -279,7 +279,7 @@ fn hello(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
 /// Says who this node is, as the answer to HELLO.
 pub(crate) fn greet(replication: &Replication, reply: &mut ReplyWriter<'_>) {
     let (owner, epoch) = (replication.identity().owner, replication.epoch());
-    reply.map(6);
+    reply.map(7);
     for (name, value) in [
         ("version", VERSION.to_string()),
         ("node", owner.node.to_string()),
@@ -288,6 +288,7 @@ pub(crate) fn greet(replication: &Replication, reply: &mut ReplyWriter<'_>) {
         // Options of `POLLUX SYNC` that older versions refuse.
         ("reads", 1.to_string()),
         ("pace", 1.to_string()),
+        ("gather", 1.to_string()),
     ] {
         reply.bulk(name.as_bytes());
         reply.bulk(value.as_bytes());
