@@ -94,7 +94,6 @@ enum Task {
     Tidy,
     Transactions(transactions::Options),
     Upgrade(upgrade::Options),
-    Wakes(service::wakes::Options),
 }
 
 fn main() -> ExitCode {
@@ -138,7 +137,6 @@ fn main() -> ExitCode {
         Task::Tidy => tidy::run(root),
         Task::Transactions(options) => transactions::run(root, options),
         Task::Upgrade(options) => upgrade::run(root, options),
-        Task::Wakes(options) => awake::during(|| service::wakes::run(root, options)),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -191,7 +189,6 @@ mod tests {
             "scaling",
             "service",
             "stalls",
-            "wakes",
             "storm",
             "switchover",
         ] {

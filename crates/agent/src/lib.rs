@@ -29,7 +29,6 @@ pub mod directory;
 mod drill;
 mod effort;
 mod host;
-mod idle;
 mod isolation;
 mod keeper;
 mod kept_writes;

@@ -13,7 +13,6 @@
 //! - It counts as running until the kernel has said that it is gone.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use std::{fs, io};
 
 use api::{LastExit, ProcessId, ProcessState};
@@ -334,12 +333,11 @@ impl Life {
     }
 
     /// The process has answered.
-    /// `delay`: the next question comes this much later than usual, which is no silence of the process.
-    pub(crate) fn answered(&mut self, delay: Duration) {
+    pub(crate) fn answered(&mut self) {
         if let Some(running) = &mut self.running {
             let now = awake();
             running.has_answered = true;
-            running.silence.broken(now.plus(delay));
+            running.silence.broken(now);
             running.forget_silence(now);
         }
     }

@@ -37,10 +37,10 @@ use wire::effect::Effect;
 
 use crate::clock::{awake_clock, monotonic_clock};
 use crate::keyspace::Keyspace;
-use crate::pacer::{Others, Pacer};
+use crate::pacer::{Others, Pacer, SLICE};
 
 /// Keys visited between two looks at the clock.
-const KEYS_PER_STEP: usize = 32;
+const KEYS_PER_STEP: usize = 64;
 /// Nodes of long lists and streams digested between two looks at the clock: some 64 KiB.
 const NODES_PER_STEP: usize = 8;
 /// Slots that differ and are named, of all that do.
@@ -224,7 +224,6 @@ impl Scrub {
         if self.rest.is_some() {
             return false;
         }
-        let until = self.pacer.slice_end(begin);
         let is_done = loop {
             // What the walk has come to is finished first.
             let is_working = self.stage.adding().is_some_and(|adding| adding.work(NODES_PER_STEP));
@@ -234,7 +233,7 @@ impl Scrub {
                     break true;
                 }
             }
-            if awake_clock() >= until {
+            if awake_clock() >= begin.plus(SLICE) {
                 break false;
             }
         };
@@ -301,7 +300,7 @@ impl Keyspace {
             return None;
         }
         let (adding, result) = (store.begin_digests_of(slots).ok()?, Arc::new(OnceLock::new()));
-        let keys = (0..store.databases()).map(|db| store.db(db).len_in(slots) as u64).sum();
+        let keys = store.len() as u64;
         scrub.stage = Stage::Moving { adding, keys, result: Arc::clone(&result) };
         Some(SlotsWalk(result))
     }

@@ -36,7 +36,6 @@ mod der;
 mod driver;
 mod encrypted;
 mod filter;
-mod gather;
 mod halves;
 mod key;
 mod listener;

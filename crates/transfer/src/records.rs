@@ -26,12 +26,13 @@ const VISITED_BYTES: usize = 1 << 20;
 /// Read at once from a file.
 const READ_BYTES: u64 = 256 << 10;
 
-/// Compresses records on their way into a file. The SHA-256 of the file covers the whole content.
+/// Compresses records on their way into a file.
 pub(crate) fn compressor<W: Write>(out: W) -> FrameEncoder<W> {
     let frame = FrameInfo::new()
         .block_size(BlockSize::Max256KB)
         .block_mode(BlockMode::Linked)
-        .block_checksums(true);
+        .block_checksums(true)
+        .content_checksum(true);
     FrameEncoder::with_frame_info(frame, out)
 }
 

@@ -39,8 +39,7 @@ pub(super) fn table(bin: &Path, peers: &[PathBuf], scratch: &Path, keys: u64) ->
     for (at, (kind, share)) in KINDS.into_iter().enumerate() {
         let count = (keys / share).max(1);
         let measure = |program, name: &str| {
-            let fill = |port| send(port, count, |number, out| add(kind, number, out));
-            measure(program, &scratch.join(format!("types-{at}-{name}")), count, fill)
+            measure(program, &scratch.join(format!("types-{at}-{name}")), kind, count)
         };
         let (mut cells, mut best) = (Vec::new(), f64::INFINITY);
         for (number, peer) in peers.iter().enumerate() {
@@ -55,16 +54,11 @@ pub(super) fn table(bin: &Path, peers: &[PathBuf], scratch: &Path, keys: u64) ->
     Ok(())
 }
 
-/// Bytes that the server counts, and that are resident, for each of `count`. `fill` gets the port.
-pub(super) fn measure(
-    program: Program<'_>,
-    folder: &Path,
-    count: u64,
-    fill: impl FnOnce(u16) -> Result<()>,
-) -> Result<(f64, f64)> {
+/// Bytes that the server counts, and that are resident, for each of `count`.
+fn measure(program: Program<'_>, folder: &Path, kind: &str, count: u64) -> Result<(f64, f64)> {
     let server = start_on("0", program, folder, &["--appendonly", "no"].map(str::to_owned))?;
     let before = Memory::of(&server)?;
-    fill(server.port)?;
+    send(&server, count, |number, out| add(kind, number, out))?;
     let after = Memory::of(&server)?;
     let each = |before: u64, after: u64| after.saturating_sub(before) as f64 / count as f64;
     Ok((each(before.used, after.used), each(before.resident, after.resident)))

@@ -13,6 +13,7 @@ mod machine;
 mod process;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ type Values = BTreeMap<String, u64>;
 #[derive(Debug, Default)]
 pub(crate) struct Board {
     /// Grows when figures are wanted again.
-    round: watch::Sender<u64>,
+    round: AtomicU64,
     /// The newest answer of each process, by its name. One that is busy for long has done nothing else since.
     told: Mutex<BTreeMap<String, (ProcessId, Values)>>,
 }
@@ -71,21 +72,9 @@ impl Asker {
         Asker { board: Arc::clone(board), name, process, asked: 0, answers: true }
     }
 
-    /// Completes when [`tend`](Self::tend) has a question to ask.
-    pub(crate) async fn due(&self) {
-        // The sender lives as long as `self`.
-        drop(
-            self.board
-                .round
-                .subscribe()
-                .wait_for(|round| self.answers && *round != self.asked)
-                .await,
-        );
-    }
-
     /// Asks if it is time to.
     pub(crate) async fn tend(&mut self, link: &mut Link) -> Result<(), LinkError> {
-        let round = *self.board.round.borrow();
+        let round = self.board.round.load(Ordering::Relaxed);
         if round == self.asked || !self.answers {
             return Ok(());
         }
@@ -118,7 +107,7 @@ pub(crate) async fn keep(host: Arc<Host>, start: u64, running: watch::Receiver<O
     let mut tick = every(EVERY);
     loop {
         tick.tick().await;
-        reporter.host.board.round.send_modify(|round| *round += 1);
+        reporter.host.board.round.fetch_add(1, Ordering::Relaxed);
         sleep(ANSWERS).await;
         let running = running.borrow().clone();
         if let Some(running) = running {

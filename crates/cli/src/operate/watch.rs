@@ -15,8 +15,6 @@ use crate::out::{Trouble, say, say_error};
 /// How long the config servers may be without a leader before a command stops waiting.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// The pause between the first looks. It grows with the time waited, up to [`LOOK_EVERY`].
-const FIRST_LOOKS: Duration = Duration::from_millis(30);
 /// The least time between two lines of progress.
 const PRINT_EVERY: Duration = Duration::from_secs(2);
 
@@ -47,8 +45,7 @@ async fn follow<T>(
     is_quiet: bool,
     mut look: impl AsyncFnMut() -> Result<Progress<T>, ClientError>,
 ) -> Result<T> {
-    let begun = Instant::now();
-    let (mut printed, mut printed_at) = (String::new(), begun);
+    let (mut printed, mut printed_at) = (String::new(), Instant::now());
     loop {
         let text = match patiently(&mut look).await? {
             Progress::Done(result) => return Ok(result),
@@ -59,7 +56,7 @@ async fn follow<T>(
             say(&text);
             (printed, printed_at) = (text, Instant::now());
         }
-        tokio::time::sleep((begun.elapsed() / 16).clamp(FIRST_LOOKS, LOOK_EVERY)).await;
+        tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 

@@ -134,9 +134,6 @@ impl State {
             Command::LeaveTimeline { instance, timeline } => {
                 self.leave_timeline(at, instance, *timeline)
             }
-            Command::BeginParallelMove { from, to, slots } => {
-                self.begin_move(*from, *to, slots, true)
-            }
             Command::ChangeUpgrade(change) => self.change_upgrade(at, change),
         }
     }

@@ -40,14 +40,12 @@ impl Keyspace {
         total.map(drop).ok_or(TOO_LARGE)
     }
 
-    /// Hands over what commands have written when it is much; between commands. Returns whether there was that much.
+    /// Hands over what commands have written when it is much; between commands.
     #[inline]
-    pub(crate) fn commit_if_large(&mut self) -> bool {
-        let is_large = self.open_bytes() >= COMMIT_BYTES;
-        if is_large {
+    pub(crate) fn commit_if_large(&mut self) {
+        if self.open_bytes() >= COMMIT_BYTES {
             self.commit();
         }
-        is_large
     }
 }
 

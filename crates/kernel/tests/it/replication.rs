@@ -54,39 +54,6 @@ fn a_replica_follows_from_memory_and_after_a_restart_from_disk() {
 }
 
 #[test]
-fn a_long_string_is_shared_and_an_edit_reaches_no_earlier_reply_or_record() {
-    let (dir, [one, two], [mut first, mut second]) = two_nodes();
-    let mut client = first.make_master(1, free_endpoint(), LONG_MS);
-    second.make_replica(1, &one);
-    let mut values = Vec::new();
-    for length in [64 << 10, 100_000, 1_000_000, 1 << 20, 9_000_000] {
-        let (key, mut value): (_, Vec<u8>) =
-            (length.to_string(), (0..length).map(|at| (at % 251) as u8).collect());
-        // The request is held at first, and must keep its buffer meanwhile.
-        client.say("CLIENT PAUSE 20 WRITE");
-        client.call(&[b"SET", key.as_bytes(), &value]).unwrap();
-        let get = format!("GET {key}");
-        let edit = format!("SETRANGE {key} 1 x");
-        client.ask_all(&["CLIENT REPLY SKIP", &get, &get, "MULTI", &get, "EXEC", &edit, &get]);
-        let replies: [Response; 6] = std::array::from_fn(|_| client.hear());
-        assert!(replies[0].as_bytes() == Some(&value), "{length}");
-        assert!(replies[3] == Response::Array(vec![replies[0].clone()]), "{length}");
-        value[1] = b'x';
-        assert!(replies[5].as_bytes() == Some(&value), "{length}");
-        values.push((key, value));
-    }
-    assert_eq!(client.say("WAIT 1 0"), Response::Integer(1));
-    let check = |mut reader: Client| {
-        for (key, value) in &values {
-            assert!(reader.say(&format!("GET {key}")).as_bytes() == Some(value), "{key}");
-        }
-    };
-    check(second.make_master(2, free_endpoint(), LONG_MS));
-    let two = two.restart(dir.path());
-    check(two.agent().make_master(3, free_endpoint(), LONG_MS));
-}
-
-#[test]
 fn clients_read_from_a_replica_until_it_becomes_something_else() {
     let (_dir, [one, two], [mut first, mut second]) = two_nodes();
     let mut client = first.make_master(1, free_endpoint(), LONG_MS);
@@ -646,14 +613,4 @@ fn clients_cannot_end_the_links_of_the_cluster() {
     assert_ne!(own, node.address.to_string());
     // Its connection is the one that it had.
     assert_eq!(agent.state().role, NodeRole::Master);
-}
-
-#[test]
-fn a_node_notifies_an_idle_agent_of_the_first_write() {
-    let (_dir, node, mut agent) = one_node();
-    let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
-    let mut idle = node.agent().into_link();
-    idle.say("POLLUX STATE NOTIFY");
-    client.say("SET key 1");
-    assert_eq!(text(&idle.receive().unwrap().0), "CHANGED");
 }

@@ -8,8 +8,7 @@ use crate::value::{Body, Kind, StringRef, Value};
 
 pub(super) fn set(target: Target<'_>, value: &[u8], expiry: Expiry) -> Outcome {
     let Target { db, env, key, place } = target;
-    let body = env.string(value);
-    db.assign(env, place, key, body, expiry);
+    db.assign(env, place, key, Body::string(value), expiry);
     Outcome::count(value.len())
 }
 

@@ -15,10 +15,9 @@ use std::collections::BTreeSet;
 use base::number::parse_i64;
 use wire::intset::Intset;
 use wire::listpack::{Element, Listpack, Needle, TextBuffer};
-use wire::thin::ThinBytes;
 
 use crate::defrag::{Cursor, Mover};
-use crate::dict::{Bytes, PackedBox, Table, hash_of};
+use crate::dict::{Bytes, Table, hash_of};
 use crate::graveyard::Remains;
 use crate::{Rng, Thresholds, pick};
 
@@ -32,7 +31,7 @@ pub struct Set {
 enum Form {
     Intset(Intset),
     Listpack(Listpack),
-    Hashtable(PackedBox<Table<Bytes>>),
+    Hashtable(Box<Table<Bytes>>),
 }
 
 /// The compact forms of a set: what a snapshot writes.
@@ -58,7 +57,7 @@ impl Clone for Form {
                 for member in table.iter().map(Bytes::as_slice) {
                     copy.insert_new(hash_of(member), Bytes::new(member));
                 }
-                Form::Hashtable(PackedBox::new(copy))
+                Form::Hashtable(Box::new(copy))
             }
         }
     }
@@ -135,16 +134,6 @@ impl Set {
         }
     }
 
-    /// The memory of the compact form, which an entry may keep inline.
-    #[inline]
-    pub(crate) fn storage(&mut self) -> Option<&mut ThinBytes> {
-        match &mut self.form {
-            Form::Intset(ints) => Some(ints.storage()),
-            Form::Listpack(pack) => Some(pack.storage()),
-            Form::Hashtable(_) => None,
-        }
-    }
-
     /// Bytes allocated, without `Self`. Of a table it visits up to `samples` members (0: all).
     pub fn memory_bytes(&self, samples: usize) -> usize {
         match &self.form {
@@ -164,9 +153,7 @@ impl Set {
         match &mut self.form {
             Form::Intset(ints) => mover.flat(ints, Intset::as_bytes),
             Form::Listpack(pack) => mover.flat(pack, Listpack::as_bytes),
-            Form::Hashtable(table) => {
-                return Table::defrag_boxed(table, cursor, mover, Bytes::defrag);
-            }
+            Form::Hashtable(table) => return table.defrag_boxed(cursor, mover, Bytes::defrag),
         }
         0
     }
@@ -333,7 +320,7 @@ impl Set {
                 let member = member.text(&mut buffer);
                 table.insert_new(hash_of(member), Bytes::new(member));
             }
-            self.form = Form::Hashtable(PackedBox::new(table));
+            self.form = Form::Hashtable(Box::new(table));
         }
         match &mut self.form {
             Form::Hashtable(table) => table,

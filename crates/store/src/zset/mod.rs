@@ -20,10 +20,9 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use wire::listpack::{Element, Listpack, TextBuffer};
-use wire::thin::ThinBytes;
 
 use crate::defrag::{Cursor, Mover};
-use crate::dict::{PackedBox, Scored, Table, hash_of};
+use crate::dict::{Scored, Table, hash_of};
 use crate::graveyard::Remains;
 use crate::{Rng, Thresholds, pick};
 use rank_tree::RankTree;
@@ -43,7 +42,7 @@ pub struct Zset {
 #[derive(Clone, Debug)]
 enum Form {
     Listpack(Listpack),
-    Skiplist(PackedBox<Ranked>),
+    Skiplist(Box<Ranked>),
 }
 
 #[derive(Debug, Default)]
@@ -152,15 +151,6 @@ impl Zset {
         }
     }
 
-    /// The memory of the compact form, which an entry may keep inline.
-    #[inline]
-    pub(crate) fn storage(&mut self) -> Option<&mut ThinBytes> {
-        match &mut self.form {
-            Form::Listpack(pack) => Some(pack.storage()),
-            Form::Skiplist(_) => None,
-        }
-    }
-
     /// Bytes allocated, without `Self`. Of a large set it visits up to `samples` members (0: all).
     pub fn memory_bytes(&self, samples: usize) -> usize {
         match &self.form {
@@ -184,7 +174,7 @@ impl Zset {
             Form::Skiplist(ranked) => ranked,
         };
         if cursor == 0 {
-            ranked.defrag_box(mover);
+            mover.boxed(ranked);
         }
         if let Ok(position) = u64::try_from(cursor) {
             let next = ranked.table.defrag(position, mover, Scored::defrag);
@@ -350,7 +340,7 @@ impl Zset {
     fn ranked_mut(&mut self, more: usize) -> &mut Ranked {
         if let Form::Listpack(_) = &self.form {
             let table = Table::with_capacity(self.len() + more);
-            let mut ranked = PackedBox::new(Ranked { table, tree: RankTree::new() });
+            let mut ranked = Box::new(Ranked { table, tree: RankTree::new() });
             let mut buffer = TextBuffer::default();
             for (score, member) in self.iter() {
                 ranked.add(score, member.text(&mut buffer));
@@ -417,7 +407,7 @@ impl Unordered {
         let tree = RankTree::of(self.elements);
         if !is_short {
             let ranked = Ranked { table: self.table, tree };
-            return Zset { form: Form::Skiplist(PackedBox::new(ranked)) };
+            return Zset { form: Form::Skiplist(Box::new(ranked)) };
         }
         let mut zset = Zset::new();
         for (score, member) in tree.range(0, tree.len()) {

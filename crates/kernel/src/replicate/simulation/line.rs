@@ -1,6 +1,7 @@
 //! The network of the simulation: what a replica and its master say to each other, byte by byte, as far as the test lets it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::handshake::{Hello, Peer};
 use replication::link::{LinkError, LinkWorker};
@@ -159,7 +160,7 @@ impl Connection {
                     *stream = Some(begun);
                     true
                 }),
-                Some(stream) => sender.step(stream),
+                Some(stream) => sender.step(stream, Duration::ZERO),
             };
             match sent {
                 Ok(true) if sender.output.len() > there => {}
