@@ -22,7 +22,7 @@ use wire::resp::scan::ReplyScanner;
 use wire::{hyperloglog, record};
 
 use super::rdb::{self, pack};
-use super::{aof, rig};
+use super::{aof, entries, rig};
 
 /// A function that takes hostile bytes.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +53,7 @@ pub const ALL: &[Target] = &[
     Target { name: "handshake", run: handshake, seeds: handshake_seeds },
     Target { name: "rest", run: rest, seeds: rest_seeds },
     Target { name: "aof", run: aof::run, seeds: aof::seeds },
+    Target { name: "entries", run: entries::run, seeds: entries::seeds },
 ];
 
 fn texts(texts: &[&[u8]]) -> Vec<Vec<u8>> {

@@ -91,8 +91,8 @@ impl Memory {
 }
 
 /// Sends commands 0 to `count`, many at once. An error reply is an error.
-fn send(server: &Server, count: u64, command: impl Fn(u64, &mut Vec<u8>)) -> Result<()> {
-    let mut client = Client::connect(&format!("127.0.0.1:{}", server.port))?;
+fn send(port: u16, count: u64, command: impl Fn(u64, &mut Vec<u8>)) -> Result<()> {
+    let mut client = Client::connect(&format!("127.0.0.1:{port}"))?;
     let mut next = 0;
     while next < count {
         let end = count.min(next + PIPELINE);
@@ -101,11 +101,27 @@ fn send(server: &Server, count: u64, command: impl Fn(u64, &mut Vec<u8>)) -> Res
         client.send(&output)?;
         for _ in next..end {
             let (reply, _) = client.receive()?;
-            ensure!(!matches!(reply, Response::Error(_)), "{}: {reply:?}", server.name);
+            ensure!(!matches!(reply, Response::Error(_)), "a command is refused: {reply:?}");
         }
         next = end;
     }
     Ok(())
+}
+
+/// As [`send`], with one space between the words of a command.
+pub(crate) fn send_lines(port: u16, count: u64, line: impl Fn(u64) -> String) -> Result<()> {
+    send(port, count, |number, output| {
+        encode_command(output, &line(number).split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    })
+}
+
+/// Bytes that a new server counts, and that are resident, for each of `count` commands.
+pub(crate) fn of_lines(
+    program: Program<'_>,
+    count: u64,
+    line: impl Fn(u64) -> String,
+) -> Result<(f64, f64)> {
+    types::measure(program, scratch()?.path(), count, |port| send_lines(port, count, line))
 }
 
 /// Returns the resident bytes with keys, and the bytes that connections add: for redis-server, then for Pollux.
@@ -120,7 +136,7 @@ fn measure(bin: &Path, scratch: &Path, keys: u64, connections: usize) -> Result<
     for (program, cost) in programs.into_iter().zip(&mut costs) {
         let server = start_on("0", program, scratch, &[])?;
         let empty = resident_bytes(server.child.id())?;
-        send(&server, keys, |key, output| {
+        send(server.port, keys, |key, output| {
             encode_command(output, &[b"SET", format!("key:{key:012}").as_bytes(), &VALUE]);
         })?;
         let full = resident_bytes(server.child.id())?;

@@ -1,12 +1,13 @@
 //! `cargo xtask keep-together`: the cost of moving a queue into one shard and back, and the gain.
 
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use testkit::client::{Client, Response};
 use testkit::cluster::{Instance, running};
 use testkit::oracle::{Oracle, Work, judge};
+use testkit::site::Site;
 
 use crate::servers::{Binary, cpu_seconds};
 
@@ -29,43 +30,59 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
-    let site = running(
-        &options.bin.path(root)?.to_string_lossy(),
-        &["--shards", "3", "--proxies", "1", "--set", "keep-together-auto=no"],
-    );
+    let site = start(&options.bin.path(root)?, options.keys)?;
     let instance = Instance::ready(&site, "default");
     let (mut client, pids) =
         (instance.client(), [site.pids_of("node"), instance.proxies()].concat());
-    fill(&mut client, options.keys)?;
     println!("| keep-together | time of the change | longest pause | a job afterwards, CPU µs |");
     println!("|---|---|---|---|");
     for (number, groups) in ["bull:*", ""].into_iter().enumerate() {
-        let tasks =
-            instance.keys(&format!("bull:list{number}")).into_iter().map(|key| (key, Work::Count));
-        let oracle =
-            Oracle::start_rounds(std::slice::from_ref(&instance.endpoint), vec![tasks.collect()]);
-        oracle.wait_for(100);
-        let (size, _, begun) = (client.say("DBSIZE"), oracle.take_longest_gap(), Instant::now());
-        ensure!(
-            site.begin(&["instance", "set", "default", &format!("keep-together={groups}")])
-                .wait_with_output()?
-                .status
-                .success()
-        );
-        let took = begun.elapsed();
-        oracle.wait_for(100);
-        let (pause, accounts) = (oracle.take_longest_gap(), oracle.stop());
-        ensure!(accounts.iter().all(|it| it.last_refusal.is_none()), "a client has got an error");
-        ensure!(
-            judge(&mut client, &accounts).is_clean() && client.say("DBSIZE") == size,
-            "data is lost"
-        );
+        let (took, pause) = change(&instance, number, groups)?;
         println!(
             "| `'{groups}'` | {took:.1?} | {pause:.0?} | {:.0} |",
             job_micros(&mut client, &pids)?
         );
     }
     Ok(())
+}
+
+/// The time in which the queue moves into one shard.
+pub(crate) fn time(binary: &Path, keys: usize) -> Result<Duration> {
+    let site = start(binary, keys)?;
+    Ok(change(&Instance::ready(&site, "default"), 0, "bull:*")?.0)
+}
+
+fn start(binary: &Path, keys: usize) -> Result<Site> {
+    let options = ["--shards", "3", "--proxies", "1", "--set", "keep-together-auto=no"];
+    let site = running(&binary.to_string_lossy(), &options);
+    fill(&mut site.client(), keys)?;
+    Ok(site)
+}
+
+/// Returns the time of the change, and the longest pause of a client.
+fn change(instance: &Instance<'_>, number: usize, groups: &str) -> Result<(Duration, Duration)> {
+    let (site, mut client) = (instance.site, instance.client());
+    let tasks =
+        instance.keys(&format!("bull:list{number}")).into_iter().map(|key| (key, Work::Count));
+    let oracle =
+        Oracle::start_rounds(std::slice::from_ref(&instance.endpoint), vec![tasks.collect()]);
+    oracle.wait_for(100);
+    let (size, _, begun) = (client.say("DBSIZE"), oracle.take_longest_gap(), Instant::now());
+    ensure!(
+        site.begin(&["instance", "set", "default", &format!("keep-together={groups}")])
+            .wait_with_output()?
+            .status
+            .success()
+    );
+    let took = begun.elapsed();
+    oracle.wait_for(100);
+    let (pause, accounts) = (oracle.take_longest_gap(), oracle.stop());
+    ensure!(accounts.iter().all(|it| it.last_refusal.is_none()), "a client has got an error");
+    ensure!(
+        judge(&mut client, &accounts).is_clean() && client.say("DBSIZE") == size,
+        "data is lost"
+    );
+    Ok((took, pause))
 }
 
 fn fill(client: &mut Client, keys: usize) -> Result<()> {

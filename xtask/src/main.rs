@@ -94,6 +94,7 @@ enum Task {
     Tidy,
     Transactions(transactions::Options),
     Upgrade(upgrade::Options),
+    Wakes(service::wakes::Options),
 }
 
 fn main() -> ExitCode {
@@ -137,6 +138,7 @@ fn main() -> ExitCode {
         Task::Tidy => tidy::run(root),
         Task::Transactions(options) => transactions::run(root, options),
         Task::Upgrade(options) => upgrade::run(root, options),
+        Task::Wakes(options) => awake::during(|| service::wakes::run(root, options)),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -189,6 +191,7 @@ mod tests {
             "scaling",
             "service",
             "stalls",
+            "wakes",
             "storm",
             "switchover",
         ] {

@@ -59,11 +59,7 @@ enum Part {
 
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     let binary = options.bin.path(root)?;
-    let start = |edition: &str, name: &str| {
-        let port = free_address().port().to_string();
-        let options = ["--edition", edition, "--region", name, "--region-port", &port];
-        Site::running(&binary.to_string_lossy(), &options)
-    };
+    let start = |edition: &str, name: &str| start(&binary, edition, name);
     let is_wanted = |part| options.parts.is_empty() || options.parts.contains(&part);
     let dataset = Dataset { keys: options.keys, fields: 0 };
     if is_wanted(Part::Join) {
@@ -79,6 +75,26 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
         costs(&["a", "b", "alone"].map(|name| start("single", name)), dataset)?;
     }
     Ok(())
+}
+
+fn start(binary: &Path, edition: &str, name: &str) -> Site {
+    let port = free_address().port().to_string();
+    let options = ["--edition", edition, "--region", name, "--region-port", &port];
+    Site::running(&binary.to_string_lossy(), &options)
+}
+
+/// The time in which an instance with this many keys joins an empty region, while clients write to both.
+pub(crate) fn join_time(binary: &Path, keys: u64) -> Duration {
+    let [a, b] = ["a", "b"].map(|name| start(binary, "standard", name));
+    Dataset { keys, fields: 0 }.fill(&mut b.client());
+    let token = create(&a);
+    let loads =
+        [(&a, "a"), (&b, "b")].map(|(site, name)| Workload::start(&site.endpoint(), name, 1));
+    let begun = Instant::now();
+    join(&b, &token);
+    let time = begun.elapsed();
+    drop(loads.map(Workload::stop));
+    time
 }
 
 /// Returns the token.

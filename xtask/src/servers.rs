@@ -219,6 +219,11 @@ impl Drop for Server {
     }
 }
 
+/// All cores, as `taskset` names them.
+pub(crate) fn all_cores() -> Result<String> {
+    Ok(format!("0-{}", std::thread::available_parallelism()?.get() - 1))
+}
+
 /// Lets a process with all of its threads, and what it starts from now on, run on these cores only.
 pub(crate) fn pin(pid: u32, cores: &str) -> Result<()> {
     let pinned = Command::new("taskset")

@@ -1,130 +1,162 @@
-//! `cargo xtask service`: what all processes of `pollux up` cost, while idle and for each SET, with more and more shards.
+//! `cargo xtask service`: the cost of all processes of `pollux up`, beside Redis and Valkey with replicas and logs.
+//!
+//! Each program is measured alone, and gives [`Metrics`]. [`goals`] turns those into one table.
 
-use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt as _;
+mod deployment;
+mod goals;
+mod load;
+mod scale;
+pub(crate) mod wakes;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::thread::{available_parallelism, sleep};
-use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use testkit::cluster::{list, running};
-use testkit::site::{Site, files_in};
-use testkit::wait::within;
+use anyhow::{Context as _, Result, ensure};
 
-use crate::bench::redis_benchmark;
-use crate::bounds::median;
-use crate::servers::{Binary, threads_cpu_time};
+use crate::servers::{Binary, Program, install_peers, release};
+use crate::{footprint, keep_together, regions};
+use deployment::{Deployment, STANDARD};
+use goals::Section;
+use load::Load;
 
-const IDLE: Duration = Duration::from_secs(2);
-const FIRST_BACKUP_MAX: Duration = Duration::from_secs(120);
-/// SETs of a round without a pipeline.
-const SINGLE_REQUESTS: u32 = 30_000;
-/// SETs of a round with pipelines, and the depth of a pipeline for each shard. So a master gets the same batches at every size.
-const PIPELINED_REQUESTS: u32 = 192_000;
-const PIPELINE_PER_SHARD: u32 = 16;
-
-/// Measure idle CPU time, disk space and the cost of a SET, for 1 to 16 shards
+/// Measure CPU time, wakes, memory and moves of whole instances, and compare them with their goals
 ///
-/// Each shard has a replica, and there is one proxy. 50 clients write values of 64 bytes. Needs redis-benchmark.
+/// Each shard has a replica and a log, also in Redis and Valkey. Missed goals come first. Needs redis-benchmark.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Numbers of shards; 0 is the standard edition
-    #[arg(long, value_delimiter = ',', default_value = "0,1,2,3,4,8,16")]
-    shards: Vec<u32>,
-    /// Measurements of each cell; the table shows medians
+    /// Only these sections
+    #[arg(long, value_delimiter = ',', value_name = "SECTION")]
+    only: Vec<Section>,
+    /// Measurements of each CPU time; the table shows medians
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// An older pollux binary, measured before each row
+    /// An older pollux binary, for a second column
     #[arg(long, value_name = "FILE")]
     before: Option<PathBuf>,
     #[command(flatten)]
     bin: Binary,
 }
 
-pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
-    ensure!(options.rounds > 0, "--rounds must be positive");
-    let before = options.before.as_ref().map(std::path::absolute).transpose()?;
-    let binaries = [before.map(|path| (", before", path)), Some(("", options.bin.path(root)?))];
-    println!(
-        "| shards | idle, % of a core | disk of a node, MiB | SET: all processes, CPU µs \
-         | pipelined SET: busiest node, CPU µs | pipelined SET: proxy, CPU µs |"
-    );
-    println!("|---|---|---|---|---|---|");
-    for &shards in &options.shards {
-        let name = if shards == 0 { "standard".to_owned() } else { shards.to_string() };
-        for (label, binary) in binaries.iter().flatten() {
-            let site = start(&binary.to_string_lossy(), shards)?;
-            println!("| {name}{label} | {} |", measure(&site, shards, options.rounds)?);
+/// A number that is measured. The `u16` is a number of shards, or [`STANDARD`]. The order is that of the measurements.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Metric {
+    /// Per cent of a core.
+    Idle(u16),
+    /// CPU µs of all processes for a request. The same run gives the next three metrics.
+    Cpu(u16, Load),
+    Sleeps(u16, Load),
+    /// CPU µs of the busiest node, and of the proxy.
+    NodeCpu(u16, Load),
+    ProxyCpu(u16, Load),
+    /// Bytes for each key: resident for strings, `used_memory` for collections.
+    StringBytes,
+    HashBytes,
+    SetBytes,
+    /// Seconds.
+    Scale(scale::Data),
+    KeepTogether,
+    Join,
+}
+
+type Metrics = BTreeMap<Metric, f64>;
+
+impl Metric {
+    /// The deployment that this metric shares with others.
+    fn shards(self) -> Option<u16> {
+        match self {
+            Metric::Idle(shards) | Metric::Cpu(shards, _) | Metric::Sleeps(shards, _) => {
+                Some(shards)
+            }
+            _ => None,
         }
     }
+
+    /// Whether Redis has this metric, and whether Valkey has. Only Valkey runs as a cluster.
+    fn peers(self) -> [bool; 2] {
+        match self {
+            Metric::Idle(STANDARD) | Metric::Cpu(STANDARD, _) => [true, true],
+            Metric::StringBytes | Metric::HashBytes | Metric::SetBytes => [true, true],
+            Metric::Idle(_) | Metric::Cpu(_, Load::SetDirect) | Metric::Scale(_) => [false, true],
+            _ => [false, false],
+        }
+    }
+}
+
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    ensure!(options.rounds > 0, "--rounds must be positive");
+    let (bin, peers) = (options.bin.path(root)?, install_peers(root)?);
+    let before = options.before.as_ref().map(std::path::absolute).transpose()?;
+    let goals = goals::of(&options.only);
+    let wanted: BTreeSet<Metric> = goals.iter().flat_map(|goal| goal.metrics()).collect();
+    let mut programs = Vec::new();
+    for peer in &peers {
+        programs.push((release(peer)?, Program::Redis(peer)));
+    }
+    programs.extend(before.as_deref().map(|before| ("before".to_owned(), Program::Pollux(before))));
+    programs.push(("Pollux".to_owned(), Program::Pollux(&bin)));
+    let mut columns: Vec<_> =
+        programs.iter().map(|(name, _)| (name.as_str(), Metrics::new())).collect();
+    // The programs take turns, so that the two sides of a ratio are measured close in time.
+    for shards in wanted.iter().map(|metric| metric.shards()).collect::<BTreeSet<_>>() {
+        for (at, (name, program)) in programs.iter().enumerate() {
+            let (metrics, mut deployment) = (&mut columns[at].1, None);
+            let applies =
+                |it: &&Metric| it.shards() == shards && it.peers().get(at) != Some(&false);
+            for &metric in wanted.iter().filter(applies) {
+                measure(*program, &mut deployment, metric, options.rounds, metrics)
+                    .with_context(|| format!("{name}: {metric:?}"))?;
+                eprintln!("{name}: {metric:?} = {:.2}", metrics[&metric]);
+            }
+        }
+    }
+    let (peers, own) = columns.split_at(peers.len());
+    print!("{}{}", goals::table(&goals, peers, own), goals::throughput(own));
     Ok(())
 }
 
-/// Starts an instance with one key, and waits until its first backup is made and tested.
-fn start(binary: &str, shards: u32) -> Result<Site> {
-    let site = match shards {
-        0 => Site::running(binary, &[]),
-        _ => running(binary, &["--shards", &shards.to_string(), "--proxies", "1"]),
+/// Adds a metric to `metrics`. Starts the deployment if the metric is the first that needs it.
+fn measure(
+    program: Program<'_>,
+    deployment: &mut Option<Deployment>,
+    metric: Metric,
+    rounds: usize,
+    metrics: &mut Metrics,
+) -> Result<()> {
+    if let (None, Some(shards)) = (&deployment, metric.shards()) {
+        *deployment = Some(Deployment::start(program, shards)?);
+    }
+    let (Program::Pollux(bin) | Program::Redis(bin)) = program;
+    let value = match (metric, deployment) {
+        _ if metrics.contains_key(&metric) => return Ok(()),
+        (Metric::Idle(_), Some(deployment)) => load::idle_percent(deployment, rounds),
+        (Metric::Cpu(shards, load) | Metric::Sleeps(shards, load), Some(deployment)) => {
+            let cost = load.cost(deployment, rounds)?;
+            metrics.extend([
+                (Metric::Cpu(shards, load), cost.all),
+                (Metric::Sleeps(shards, load), cost.sleeps),
+                (Metric::NodeCpu(shards, load), cost.node),
+                (Metric::ProxyCpu(shards, load), cost.proxy),
+            ]);
+            return Ok(());
+        }
+        (Metric::StringBytes, _) => {
+            footprint::of_lines(program, 865_000, |key| format!("SET key:{key:010} {key:v>64}"))?.1
+        }
+        (Metric::HashBytes, _) => {
+            let line = |key| format!("HSET key:{key:010} name1 text1 name2 text2 name3 text3");
+            footprint::of_lines(program, 200_000, line)?.0
+        }
+        (Metric::SetBytes, _) => {
+            footprint::of_lines(program, 200_000, |key| {
+                format!("SADD key:{key:010} tag1 tag2 tag3")
+            })?
+            .0
+        }
+        (Metric::Scale(data), _) => scale::time(program, data)?.as_secs_f64(),
+        (Metric::KeepTogether, _) => keep_together::time(bin, 1_000_000)?.as_secs_f64(),
+        (Metric::Join, _) => regions::join_time(bin, 2_000_000).as_secs_f64(),
+        _ => unreachable!("no goal asks for {metric:?}"),
     };
-    site.client().call(&[b"SET", b"key", b"value"])?;
-    within(FIRST_BACKUP_MAX, Duration::from_millis(500), "the first backup is tested", || {
-        let backups = site.get("/v1/instances/default/backups")?;
-        list(&backups).iter().any(|backup| !backup["check"].is_null()).then_some(())
-    })?;
-    Ok(site)
-}
-
-/// The cells of one row.
-fn measure(site: &Site, shards: u32, rounds: usize) -> Result<String> {
-    let files = files_in(&site.data().join("nodes/node-1"));
-    let blocks: u64 = files.iter().filter_map(|file| Some(file.metadata().ok()?.blocks())).sum();
-    let idle = Rounds::of(site, rounds, || {
-        sleep(IDLE);
-        Ok(())
-    })?;
-    let cores = format!("0-{}", available_parallelism()?.get() - 1);
-    let write = |requests: u32, pipeline: u32| {
-        let args = format!("-t set -d 64 -r 100000 -n {requests} -P {pipeline}");
-        let args: Vec<String> = args.split(' ').map(str::to_owned).collect();
-        Rounds::of(site, rounds, || redis_benchmark(&cores, site.port(), &args).map(drop))
-    };
-    let single = write(SINGLE_REQUESTS, 1)?;
-    let pipelined = write(PIPELINED_REQUESTS, PIPELINE_PER_SHARD * shards.max(1))?;
-    let [node, proxy] = ["node", "proxy"]
-        .map(|role| pipelined.busiest(&site.pids_of(role)) * 1e6 / f64::from(PIPELINED_REQUESTS));
-    Ok(format!(
-        "{:.1} | {} | {:.0} | {node:.2} | {proxy:.2}",
-        idle.total() * 100.0 / IDLE.as_secs_f64(),
-        blocks / 2048,
-        single.total() * 1e6 / f64::from(SINGLE_REQUESTS),
-    ))
-}
-
-/// For each round, the CPU seconds by pid.
-struct Rounds(Vec<BTreeMap<u32, f64>>);
-
-impl Rounds {
-    fn of(site: &Site, rounds: usize, work: impl Fn() -> Result<()>) -> Result<Rounds> {
-        let round = |_| {
-            // A short-lived process may end at any time.
-            let used = |pid| threads_cpu_time(pid).ok();
-            let before: Vec<_> =
-                site.pids().into_iter().filter_map(|pid| Some((pid, used(pid)?))).collect();
-            ensure!(!before.is_empty(), "/proc has no CPU time for any process");
-            work()?;
-            let since =
-                |(pid, before)| Some((pid, used(pid)?.saturating_sub(before).as_secs_f64()));
-            Ok(before.into_iter().filter_map(since).collect())
-        };
-        (0..rounds).map(round).collect::<Result<_>>().map(Rounds)
-    }
-
-    fn total(&self) -> f64 {
-        median(self.0.iter().map(|round| round.values().sum()))
-    }
-
-    fn busiest(&self, pids: &[u32]) -> f64 {
-        let of = |pid| median(self.0.iter().map(|round| round.get(pid).copied().unwrap_or(0.0)));
-        pids.iter().map(of).fold(0.0, f64::max)
-    }
+    metrics.insert(metric, value);
+    Ok(())
 }

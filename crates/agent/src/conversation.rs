@@ -1,5 +1,5 @@
-//! How a keeper speaks with the process that it keeps: through a courier, which asks for its state about every 100 ms, and
-//! passes orders on.
+//! How a keeper speaks with the process that it keeps: through a courier, which asks for its state about every 100 ms (400 ms
+//! on an idle host), and passes orders on.
 //!
 //! ```text
 //!   keeper --assignment--> courier: connect -> [ STATE -> compare -> orders -> STATE ] -> wait for tick or assignment
@@ -24,6 +24,8 @@ pub(crate) const LOOK: Duration = Duration::from_millis(100);
 /// The config servers answer a little less often than every [`LOOK`], and each answer has all nodes looked at together.
 /// This timeout is longer than that interval, so it expires only when answers are late.
 pub(crate) const LOOK_OVERDUE: Duration = Duration::from_millis(150);
+/// On an idle host the answers, and so the looks, may come this much later.
+pub(crate) const IDLE_DELAY: Duration = Duration::from_millis(350);
 /// Pause between two attempts to connect.
 const RECONNECT: Duration = Duration::from_millis(20);
 /// A connection whose question is open for this long is given up; the process may be long dead by then

@@ -9,13 +9,15 @@ use std::time::Duration;
 use api::client::Client;
 use api::{AccessRules, LeaseGrant, LogNeed, NodeOrder, NodeState, ProcessId};
 use base::Tick;
+use base::clock::tick;
 use base::routes::Routes;
 use protocol::Verb;
 use tokio::sync::watch;
+use tokio::time::Interval;
 use trust::Credentials;
 
 use crate::access::{self, Standing};
-use crate::conversation::{LOOK, LOOK_OVERDUE, News, Protocol, within_patience};
+use crate::conversation::{IDLE_DELAY, LOOK, LOOK_OVERDUE, News, Protocol, within_patience};
 use crate::link::{Expected, Link, LinkError};
 use crate::metrics::Asker;
 use crate::obey::{self, Command, Said};
@@ -25,6 +27,9 @@ use crate::top_keys;
 
 /// Pause between two looks while a switchover holds somebody's writes on this host, its master has died, or a client has just changed settings.
 const LOOK_HURRIED: Duration = Duration::from_millis(10);
+/// Pause between two looks after a node has got a role or a slot move, and for how long (ms). Small steps end within that time.
+const LOOK_AFTER_ORDER: Duration = Duration::from_millis(25);
+const AFTER_ORDER_MS: u64 = 400;
 
 /// What a node should be, as far as its courier needs it.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -44,6 +49,8 @@ pub(crate) struct Assignment {
     pub question: Option<u64>,
     /// Somewhere on this host writes are held, or a master has just died: look more often.
     pub hurry: bool,
+    /// The host is idle: looks are rare, and the node is to notify its courier of changes.
+    pub is_idle: bool,
     /// The process is to flush and to end.
     pub ending: bool,
 }
@@ -69,6 +76,8 @@ pub(crate) struct NodeProtocol {
     said: Said,
     /// The revision of the orders, if the last look has carried all of them out.
     obeyed: Option<u64>,
+    /// When the node last accepted a role or slot moves.
+    ordered_at: Option<Tick>,
     settings: Settings,
     access: access::Told,
     /// The newest question for its top keys that it was asked.
@@ -91,6 +100,7 @@ impl NodeProtocol {
             assignment,
             said,
             obeyed: None,
+            ordered_at: None,
             settings,
             access,
             answered,
@@ -106,6 +116,7 @@ impl NodeProtocol {
         assignment: &Assignment,
         news: &watch::Sender<News<NodeState>>,
     ) -> Result<(), LinkError> {
+        link.watch_state(assignment.is_idle);
         let role = self.said.role.clone();
         self.look(link, assignment, news).await?;
         if self.said.role != role {
@@ -115,6 +126,26 @@ impl NodeProtocol {
         self.answer(link, assignment.question).await?;
         self.keep(link, assignment.needed).await?;
         self.asker.tend(link).await
+    }
+
+    /// Waits until the next look is due. Returns whether a new assignment is the reason.
+    async fn pause(
+        &mut self,
+        link: &mut Link,
+        ticks: &mut Interval,
+        is_idle: bool,
+    ) -> Result<bool, LinkError> {
+        loop {
+            tokio::select! {
+                _ = ticks.tick() => return Ok(false),
+                () = self.settings.answered() => return Ok(false),
+                changed = link.state_changed(), if is_idle => return changed.map(|()| false),
+                () = self.asker.due(), if is_idle => self.asker.tend(link).await?,
+                changed = self.assignment.changed() => {
+                    return changed.map(|()| true).map_err(|_| LinkError::Closed);
+                }
+            }
+        }
     }
 
     /// One look: state, then what it lacks, then, if anything was said, the state again.
@@ -256,6 +287,7 @@ impl NodeProtocol {
             Command::Master { .. } | Command::Replica { .. } => {
                 tracing::info!(order = order(), "order accepted");
                 self.said.role = Some(command.clone());
+                self.ordered_at = Some(tick());
             }
             Command::Routes(routes) => {
                 tracing::debug!(order = order(), "accepted");
@@ -264,6 +296,7 @@ impl NodeProtocol {
             Command::Moves(moves) => {
                 tracing::info!(order = order(), "order accepted");
                 self.said.moves = Some(moves.clone());
+                self.ordered_at = Some(tick());
             }
             Command::Lease { nonce, .. } => self.said.lease_nonce = *nonce,
             // Said again until it is answered.
@@ -302,16 +335,16 @@ impl Protocol for NodeProtocol {
                 return error;
             }
             let is_hurried = now.hurry || self.settings.expects_change();
-            let tick = if is_hurried { &mut hurried } else { &mut calm };
-            tokio::select! {
-                _ = tick.tick() => {}
-                () = self.settings.answered() => {}
-                changed = self.assignment.changed() => {
-                    if changed.is_err() {
-                        return LinkError::Closed;
-                    }
-                    calm.reset_after(LOOK_OVERDUE);
-                }
+            if self.ordered_at.is_some_and(|at| tick().ms_since(at) < AFTER_ORDER_MS) {
+                calm.reset_after(LOOK_AFTER_ORDER);
+            } else if now.is_idle {
+                calm.reset_after(LOOK_OVERDUE + IDLE_DELAY);
+            }
+            let ticks = if is_hurried { &mut hurried } else { &mut calm };
+            match self.pause(link, ticks, now.is_idle).await {
+                Ok(true) => calm.reset_after(LOOK_OVERDUE),
+                Ok(false) => {}
+                Err(error) => return error,
             }
         }
     }

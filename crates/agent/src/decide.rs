@@ -227,16 +227,16 @@ impl Silence {
         Silence { from: now, cycle: now }
     }
 
-    /// The node answered.
-    pub fn broken(&mut self, now: Awake) {
-        self.from = now;
-        self.cycle = now;
+    /// The node answered. Its silence counts from `from`, which is in the future if the next question comes late.
+    pub fn broken(&mut self, from: Awake) {
+        self.from = from;
+        self.cycle = from;
     }
 
     /// A cycle of the monitor; returns its own pause in milliseconds if it had one.
     pub fn cycle(&mut self, now: Awake) -> Option<u64> {
         let gap_ms = now.ms_since(self.cycle);
-        self.cycle = now;
+        self.cycle = self.cycle.max(now);
         if gap_ms <= PAUSE_MS {
             return None;
         }

@@ -21,7 +21,7 @@ use std::{fs, io};
 use api::client::{Client, ClientError};
 use api::{
     Agent, Capabilities, ErrorCode, HostOrders, HostReport, LeaseGrant, NodeOrder, NodeReport,
-    Place, ProcessState, Role,
+    Place, ProcessState, Renewed, Role,
 };
 use base::clock::{tick, unix_ms};
 use base::routes::Routes;
@@ -39,6 +39,7 @@ use crate::cut::Cuts;
 use crate::decide::Patience;
 use crate::directory::{DirectoryLock, LockError, create_private, next_start};
 use crate::drill::Drills;
+use crate::idle::Idleness;
 use crate::isolation::Groups;
 use crate::keeper::{self, Handle, Host, Instruction};
 use crate::kept_writes::KeptWrites;
@@ -57,9 +58,11 @@ use crate::{backup, summons};
 
 /// Least pause between two reports, so that a busy host does not flood the config server.
 const PACE: Duration = Duration::from_millis(10);
+/// How long a renewal waits for the next nonces of the nodes. After that a whole report is sent.
+const NONCES_MAX: Duration = Duration::from_millis(50);
 /// Pause after a report that nobody took.
 const RETRY: Duration = Duration::from_millis(100);
-/// The config server parks a report for 100 ms; an answer that has not begun this much later is not coming.
+/// The config server parks a report for up to 400 ms; an answer that has not begun this much later is not coming.
 const SYNC_DEADLINE: Duration = Duration::from_secs(2);
 
 /// How long the masters of a host that stops may take to move.
@@ -216,7 +219,7 @@ pub async fn run(options: Options, mut stop: watch::Receiver<Stop>) -> Result<()
 }
 
 /// To a report.
-type Answer = Result<HostOrders, ClientError>;
+type Answer = Result<Renewed, ClientError>;
 
 /// All keepers and the orders they follow.
 struct Keepers {
@@ -248,6 +251,7 @@ struct Keepers {
     observers: Observers,
     upgrader: Option<Upgrader>,
     questions: Questions<Answer>,
+    idleness: Idleness,
     /// When the config servers last gave orders.
     heard: Tick,
     /// The cluster does not know this host any more.
@@ -326,6 +330,7 @@ impl Keepers {
             upgrader: options.programs.clone().map(|it| Upgrader::begin(it, Arc::clone(&host))),
             host,
             questions: Questions::new(),
+            idleness: Idleness::default(),
             heard: Tick(0),
             is_removed: false,
             trouble: None,
@@ -382,7 +387,14 @@ impl Keepers {
         let loss = self.drills.loss(unix_ms());
         let is_leaving = self.draining != Draining::No;
         let known = (&self.routes, &self.access);
-        self.proxies.instruct(self.orders.as_ref(), known, is_leaving, loss);
+        let is_idle = self.idleness.may_renew && !is_leaving;
+        self.proxies.instruct(
+            self.orders.as_ref(),
+            known,
+            is_leaving,
+            loss,
+            is_idle.then_some(self.heard),
+        );
         if let Some(orders) = &self.orders {
             self.transfers.instruct(&self.host, orders);
         }
@@ -411,6 +423,7 @@ impl Keepers {
                     lease: self.leases.iter().find(|lease| lease.node == *node).copied(),
                     question: self.orders.as_ref().and_then(|o| o.top_keys.get(node)).copied(),
                     hurry,
+                    is_idle,
                     ending: false,
                 },
                 draining: match self.draining {
@@ -487,8 +500,8 @@ impl Keepers {
         self.instruct();
     }
 
-    /// One report out, one set of orders in.
-    async fn exchange(&mut self, client: &Arc<Client>) {
+    /// Sends the report or its renewal. Returns the reported nonces.
+    fn send_report(&mut self, client: &Arc<Client>) -> BTreeMap<NodeId, u64> {
         self.seq += 1;
         let reports = self.keepers.values().map(|handle| handle.report.borrow());
         let own = reports.filter_map(|report| report.as_ref().map(listeners::sockets)).flatten();
@@ -497,11 +510,26 @@ impl Keepers {
         let running = self.running(&report);
         report.program = self.upgrader.as_ref().map(|it| it.report(&running.processes));
         self.observers.tell(Some(running));
+        let asking = Arc::clone(client);
+        let is_renewal = self.draining == Draining::No && self.idleness.judge(&mut report);
+        let nonces = report.renewal().nonces;
+        let asked = async move {
+            match is_renewal {
+                true => asking.renew_within(&report, SYNC_DEADLINE).await,
+                false => {
+                    Ok(Renewed::Orders(Box::new(asking.sync_within(&report, SYNC_DEADLINE).await?)))
+                }
+            }
+        };
+        self.questions.ask(self.seq, asked);
+        nonces
+    }
+
+    /// One report out, one set of orders in.
+    async fn exchange(&mut self, client: &Arc<Client>) {
+        let nonces = self.send_report(client);
         let host = Arc::clone(&self.host);
         let is_stranger = host.certificates.as_ref().is_some_and(Certificates::is_stranger);
-        let asking = Arc::clone(client);
-        let asked = async move { asking.sync_within(&report, SYNC_DEADLINE).await };
-        self.questions.ask(self.seq, asked);
         let answer = loop {
             tokio::select! {
                 biased;
@@ -510,26 +538,40 @@ impl Keepers {
                         break answer;
                     }
                     // There was news since.
-                    if let Ok(orders) = answer {
-                        self.take(orders);
+                    match answer {
+                        Ok(Renewed::Orders(orders)) => _ = self.take(*orders),
+                        Ok(Renewed::Leases(leases)) => self.take_leases(leases),
+                        Err(_) => {}
                     }
                 }
                 // What is parked over there is out of date: say the news at once. The old question goes on, so that its
                 // connection can be used again: news never wait for a handshake.
                 () = host.urgent.notified() => {
+                    self.idleness.may_renew = false;
                     self.instruct();
                     return sleep(PACE).await;
                 }
             }
         };
         let trouble = match answer {
-            Ok(orders) => {
+            Ok(Renewed::Leases(leases)) => {
+                self.take_leases(leases);
+                None
+            }
+            Ok(Renewed::Orders(orders)) => {
+                self.idleness.may_renew = orders.may_renew;
                 let (cluster, servers) = (orders.cluster, orders.config_servers.clone());
-                if self.take(orders) {
+                if self.take(*orders) {
                     client.learn(&servers);
                 } else if cluster == self.host.cluster {
                     client.turn_away();
                 }
+                None
+            }
+            // Another server may lead by now. A whole report follows at once.
+            Err(_) if self.idleness.may_renew => {
+                self.idleness.may_renew = false;
+                self.instruct();
                 None
             }
             Err(error) => {
@@ -548,9 +590,32 @@ impl Keepers {
             self.trouble = trouble;
         }
         tokio::select! {
-            () = sleep(pause) => {}
+            () = sleep(pause), if !self.idleness.may_renew => {}
+            fresh = timeout(NONCES_MAX, self.next_answers(&nonces)), if self.idleness.may_renew => {
+                self.idleness.may_renew = fresh.is_ok();
+            }
             () = host.urgent.notified() => host.urgent.notify_one(),
         }
+    }
+
+    /// Waits until each node has answered with another nonce. A lease counts from its nonce, so an old nonce is worth less.
+    async fn next_answers(&self, nonces: &BTreeMap<NodeId, u64>) {
+        for (node, handle) in &self.keepers {
+            let Some(old) = nonces.get(node) else { continue };
+            let nonce = |report: &NodeReport| report.state.as_ref().map(|state| state.nonce);
+            drop(
+                handle
+                    .report
+                    .clone()
+                    .wait_for(|it| it.as_ref().and_then(nonce) != Some(*old))
+                    .await,
+            );
+        }
+    }
+
+    fn take_leases(&mut self, leases: Vec<LeaseGrant>) {
+        (self.leases, self.heard) = (leases, tick());
+        self.instruct();
     }
 
     fn report(&self) -> HostReport {
@@ -586,6 +651,7 @@ impl Keepers {
             held_routes: self.orders.as_ref().map(orders::route_versions).unwrap_or_default(),
             held_access: self.access.versions(),
             program: None,
+            is_idle: false,
         }
     }
 

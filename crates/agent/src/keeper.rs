@@ -33,7 +33,7 @@ use tokio::time::{Interval, sleep};
 
 use crate::aside::{ASIDE_DIR, DATA_DIR, set_aside};
 use crate::certificates::Certificates;
-use crate::conversation::{self, Courier, LOOK_OVERDUE};
+use crate::conversation::{self, Courier, IDLE_DELAY, LOOK_OVERDUE};
 use crate::courier::{Assignment, NodeProtocol, Peer};
 use crate::decide::{Duty, Patience, Wanted};
 use crate::drill::Loss;
@@ -145,14 +145,16 @@ pub(crate) async fn next_event<A: Default + PartialEq, S>(
     life: &mut Life,
     courier: &mut Courier<A, S>,
     cycle: &mut Interval,
+    is_idle: bool,
 ) -> bool {
     tokio::select! {
         _ = cycle.tick() => life.cycle(),
         answers = courier.answered() => {
             courier.note(answers);
-            life.answered();
+            let delay = if is_idle { IDLE_DELAY } else { Duration::ZERO };
+            life.answered(delay);
             life.cycle();
-            cycle.reset_after(LOOK_OVERDUE);
+            cycle.reset_after(LOOK_OVERDUE + delay);
         }
         exit = life.exited() => {
             life.on_exit(exit);
@@ -225,8 +227,9 @@ impl Keeper {
             let instruction = self.instructions.borrow_and_update().clone();
             self.act(&instruction);
             self.publish(&instruction);
+            let is_idle = instruction.assignment.is_idle;
             tokio::select! {
-                has_ended = next_event(&mut self.life, &mut self.courier, &mut cycle) => {
+                has_ended = next_event(&mut self.life, &mut self.courier, &mut cycle, is_idle) => {
                     if has_ended {
                         self.damage = self.read_damage();
                         self.lost_data = self.damage.is_some();
@@ -476,7 +479,12 @@ impl Keeper {
                 ..report
             }
         };
-        self.host.publish(&self.report, new, is_same_news);
+        // The first write ends the idle time at once, so that the leader sees positions and lag as on a busy host.
+        let work =
+            |report: &NodeReport| report.state.as_ref().map(|it| (it.opid, it.checkpoint_percent));
+        self.host.publish(&self.report, new, |old, new| {
+            is_same_news(old, new) && (!instruction.assignment.is_idle || work(old) == work(new))
+        });
     }
 }
 

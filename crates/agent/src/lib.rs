@@ -29,6 +29,7 @@ pub mod directory;
 mod drill;
 mod effort;
 mod host;
+mod idle;
 mod isolation;
 mod keeper;
 mod kept_writes;

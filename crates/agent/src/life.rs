@@ -13,6 +13,7 @@
 //! - It counts as running until the kernel has said that it is gone.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 use api::{LastExit, ProcessId, ProcessState};
@@ -333,11 +334,12 @@ impl Life {
     }
 
     /// The process has answered.
-    pub(crate) fn answered(&mut self) {
+    /// `delay`: the next question comes this much later than usual, which is no silence of the process.
+    pub(crate) fn answered(&mut self, delay: Duration) {
         if let Some(running) = &mut self.running {
             let now = awake();
             running.has_answered = true;
-            running.silence.broken(now);
+            running.silence.broken(now.plus(delay));
             running.forget_silence(now);
         }
     }

@@ -72,9 +72,17 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + std::fmt::Debug> Stream for T {}
 pub(crate) struct Link {
     stream: Box<dyn Stream>,
     client: Client,
+    /// Requests for the state also ask for a notification of the next change.
+    is_watching: bool,
+    /// A notification has come since the last state.
+    is_notified: bool,
 }
 
 impl Link {
+    fn new(stream: Box<dyn Stream>) -> Link {
+        Link { stream, client: Client::new(LIMITS), is_watching: false, is_notified: false }
+    }
+
     /// Connects and introduces us as the agent. With credentials the link is encrypted, and the node proves who it is.
     pub(crate) async fn open(
         address: &str,
@@ -87,7 +95,7 @@ impl Link {
             None => Box::new(stream),
             Some(credentials) => Box::new(secure(stream, expected, credentials).await?),
         };
-        let mut link = Link { stream, client: Client::new(LIMITS) };
+        let mut link = Link::new(stream);
         let Expected { cluster, shard, node, incarnation, secret } = expected;
         let hello = Hello::new(Peer::Agent, *cluster, *shard, *incarnation, secret.as_bytes());
         check_node(&link.call(&hello.words()).await?, *node).map_err(|found| {
@@ -103,7 +111,7 @@ impl Link {
     ) -> Result<Link, LinkError> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let mut link = Link { stream: Box::new(stream), client: Client::new(LIMITS) };
+        let mut link = Link::new(Box::new(stream));
         let ExpectedProxy { cluster, proxy, secret } = expected;
         link.send(&hello_to_proxy(*cluster, *proxy, secret.as_bytes())).await?;
         Ok(link)
@@ -111,7 +119,26 @@ impl Link {
 
     /// `POLLUX STATE`: what the process says of itself, in JSON.
     pub(crate) async fn state<S: DeserializeOwned>(&mut self) -> Result<S, LinkError> {
-        self.ask(Verb::State).await
+        self.queue_state();
+        parse(Verb::State, self.reply().await?)
+    }
+
+    fn queue_state(&mut self) {
+        self.is_notified = false;
+        self.client.queue(&Verb::State.words(self.is_watching.then_some(Verb::NOTIFY)));
+    }
+
+    /// Sets whether the next states are followed by [`state_changed`](Self::state_changed). Only for nodes.
+    pub(crate) fn watch_state(&mut self, is_watching: bool) {
+        self.is_watching = is_watching;
+    }
+
+    /// Waits until the node says that its last state is outdated. Cancel safe.
+    pub(crate) async fn state_changed(&mut self) -> Result<(), LinkError> {
+        if !self.is_notified && self.receive().await?.is_some() {
+            return Err(LinkError::Unexpected(Verb::NOTIFY));
+        }
+        Ok(())
     }
 
     /// `POLLUX <question>`: an answer in JSON.
@@ -128,7 +155,7 @@ impl Link {
         words: &[String],
     ) -> Result<(bool, S), LinkError> {
         self.client.queue(words);
-        self.client.queue(&[Verb::COMMAND, Verb::State.name()]);
+        self.queue_state();
         let is_accepted = match self.reply().await {
             Ok(_) => true,
             Err(LinkError::Refused(_)) => false,
@@ -160,9 +187,23 @@ impl Link {
     async fn reply(&mut self) -> Result<Response, LinkError> {
         self.stream.write_all(&self.client.take_requests()).await?;
         loop {
-            match self.client.next_reply()? {
+            match self.receive().await? {
                 Some(Response::Error(text)) => return Err(LinkError::Refused(text)),
                 Some(reply) => return Ok(reply),
+                None => {}
+            }
+        }
+    }
+
+    /// Reads the next reply. `None`: a notification has come instead.
+    async fn receive(&mut self) -> Result<Option<Response>, LinkError> {
+        loop {
+            match self.client.next_reply()? {
+                Some(Response::Simple(text)) if text == Verb::CHANGED => {
+                    self.is_notified = true;
+                    return Ok(None);
+                }
+                Some(reply) => return Ok(Some(reply)),
                 None => {}
             }
             if self.stream.read_buf(self.client.input()).await? == 0 {

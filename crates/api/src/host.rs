@@ -3,6 +3,8 @@
 //!
 //! The answer waits for up to 100 ms while the state is still that of the report's `revision`. If the report changes something, the answer comes
 //! when the change is committed.
+//!
+//! An idle host sends a short [`Renewal`] instead of an unchanged report, and that answer waits for up to 400 ms.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -107,6 +109,28 @@ pub struct HostReport {
     /// `None`: the agent is older than 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<ProgramReport>,
+    /// The last reports had no changes, and the agent asks to send renewals.
+    #[serde(default)]
+    pub is_idle: bool,
+}
+
+/// `POST /v1/hosts/{host}/renewal`: the previous report still holds. Refused as stale if the leader lacks that report.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Renewal {
+    /// Follows the number of the previous report or renewal without a gap.
+    pub number: ReportNumber,
+    pub time: Option<UnixMs>,
+    /// The nonce of each node's newest answer.
+    pub nonces: BTreeMap<NodeId, u64>,
+}
+
+/// The answer to a [`Renewal`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Renewed {
+    /// The previous orders still hold.
+    Leases(Vec<LeaseGrant>),
+    Orders(Box<HostOrders>),
 }
 
 impl HostReport {
@@ -130,7 +154,25 @@ impl HostReport {
             held_routes: BTreeMap::new(),
             held_access: BTreeMap::new(),
             program: None,
+            is_idle: false,
         }
+    }
+
+    /// The short form of this report.
+    pub fn renewal(&self) -> Renewal {
+        let nonces = self.nodes.iter().filter_map(|it| Some((it.node, it.state.as_ref()?.nonce)));
+        Renewal { number: self.agent.number(), time: self.time, nonces: nonces.collect() }
+    }
+
+    /// The report for which `renewal` stands. `None`: the renewal does not follow this report.
+    pub fn renewed(mut self, renewal: &Renewal) -> Option<HostReport> {
+        (self.agent.seq, self.time) = (self.agent.seq.checked_add(1)?, renewal.time);
+        for node in &mut self.nodes {
+            if let Some(state) = &mut node.state {
+                state.nonce = *renewal.nonces.get(&node.node)?;
+            }
+        }
+        (self.agent.number() == renewal.number).then_some(self)
     }
 }
 
@@ -374,6 +416,9 @@ pub struct HostOrders {
     /// `None`: no upgrade is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<ProgramOrder>,
+    /// The next report may be a [`Renewal`]. Not part of the revision.
+    #[serde(default)]
+    pub may_renew: bool,
 }
 
 impl HostOrders {
@@ -403,6 +448,7 @@ impl HostOrders {
             unsure: BTreeSet::new(),
             instances: None,
             program: None,
+            may_renew: false,
             capabilities: Capabilities::NONE,
         }
     }

@@ -91,7 +91,8 @@ pub use global::{
 pub use health::{Health, HealthWord, InstanceHealth, Live};
 pub use host::{
     Agent, CertificateRequest, ChangeHost, HostOrders, HostReport, LastExit, LeaseGrant, NodeOrder,
-    NodeReport, ProcessId, ProcessState, ReportNumber, Role, Settings, TrustOrder,
+    NodeReport, ProcessId, ProcessState, Renewal, Renewed, ReportNumber, Role, Settings,
+    TrustOrder,
 };
 pub use import::{CutoverOutcome, CutoverRequest, ImportRequest, RestoreFile};
 pub use instance::{

@@ -5,6 +5,7 @@
 
 pub mod access;
 pub mod allocation;
+pub mod buffer;
 pub mod calendar;
 pub mod clock;
 pub mod crc16;

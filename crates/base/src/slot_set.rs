@@ -47,6 +47,11 @@ impl SlotSet {
         self.0[slot.index() / 64] &= !(1 << (slot.index() % 64));
     }
 
+    /// Adds the slots of `other` that this set lacks, and removes the slots that both sets have.
+    pub fn toggle(&mut self, other: &SlotSet) {
+        self.0.iter_mut().zip(other.0.iter()).for_each(|(own, other)| *own ^= other);
+    }
+
     pub fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
@@ -58,6 +63,11 @@ impl SlotSet {
     /// In order.
     pub fn iter(&self) -> impl Iterator<Item = Slot> {
         (0..Slot::COUNT).filter_map(slot).filter(|slot| self.contains(*slot))
+    }
+
+    /// The first slot from `start` on that is in the set.
+    pub fn first_member(&self, start: Slot) -> Option<Slot> {
+        self.find(start, true)
     }
 
     /// The first slot from `start` on that is not in the set.

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
+use base::buffer;
 use base::{Epoch, OpId, Position, UnixMs};
 use wire::record::{self, Flags, Head, Origin, Record, RecordError};
 
@@ -26,6 +27,7 @@ use crate::log::{Log, Shared, SyncPolicy};
 use crate::progress::Barrier;
 use crate::space::Room;
 use crate::tail::{Batch, Times};
+use crate::writer::REST_BYTES_MAX;
 
 /// A fresh batch buffer is never made larger than this in advance, bytes.
 const BUFFER_BYTES_MAX: usize = 256 << 10;
@@ -273,13 +275,26 @@ impl Appender {
 
     fn publish(&mut self, batch: Batch) {
         self.published_bytes += batch.bytes().len() as u64;
+        let last = batch.last().get();
         self.shared.tail.publish(Arc::new(batch));
+        if self.unwritten_bytes() >= REST_BYTES_MAX || self.kept() < last {
+            self.shared.tail.urge(last);
+        }
+    }
+
+    fn unwritten_bytes(&self) -> u64 {
+        self.published_bytes - self.shared.progress.written_bytes()
+    }
+
+    /// The newest op that readers of the log can see.
+    #[inline]
+    pub fn committed(&self) -> u64 {
+        if self.open.is_empty() { self.next.get() - 1 } else { self.open_first.get() - 1 }
     }
 
     /// Whether so much waits for the disk that no more writes should be read from clients.
     pub fn backpressure(&self) -> bool {
-        let waiting = self.published_bytes - self.shared.progress.written_bytes();
-        waiting > self.shared.options.unwritten_bytes_max
+        self.unwritten_bytes() > self.shared.options.unwritten_bytes_max
     }
 
     /// Newest OpID handed to the operating system.
@@ -295,6 +310,7 @@ impl Appender {
     /// Asks for one call of the waker when `barrier` reaches `opid`; true when it already has (no call
     /// will come). One wish per barrier: a later one replaces it.
     pub fn wake_when(&self, barrier: Barrier, opid: u64) -> bool {
+        self.shared.tail.urge(opid);
         self.shared.progress.wake_when(barrier, opid)
     }
 
@@ -368,7 +384,7 @@ impl Drop for Appender {
 /// Records received from a master: checked, whole groups, following a known position.
 #[derive(Debug)]
 pub struct RawBatch {
-    bytes: Vec<u8>,
+    bytes: buffer::Buffer,
     first: OpId,
     last: OpId,
     /// Epoch of what it follows.
@@ -396,7 +412,11 @@ pub enum RawError {
 
 impl RawBatch {
     /// Checks `bytes` as records that follow `after`.
-    pub fn validate(bytes: Vec<u8>, after: Position) -> Result<RawBatch, RawError> {
+    pub fn validate(
+        bytes: impl Into<buffer::Buffer>,
+        after: Position,
+    ) -> Result<RawBatch, RawError> {
+        let bytes = bytes.into();
         let first = OpId::new(after.opid + 1).expect("one more than something is not zero");
         let (mut expected, mut epoch, mut masterships) = (first, after.epoch, Vec::new());
         let (mut offset, mut more, mut times) = (0, false, Times::default());
@@ -439,6 +459,11 @@ impl RawBatch {
 
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    /// The bytes, if a store may keep a part of them.
+    pub fn shared(&self) -> Option<&buffer::Shared> {
+        self.bytes.as_shared()
     }
 
     pub fn first(&self) -> OpId {

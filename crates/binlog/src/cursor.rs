@@ -245,6 +245,16 @@ impl Cursor {
         self.next
     }
 
+    /// The next whole groups, if they are in memory and no longer than `bytes_max`. Waits for nothing.
+    pub fn next_in_memory(&mut self, bytes_max: usize) -> Option<Records> {
+        let TailRead::Batch(batch) = self.shared.tail.read(self.next, Duration::ZERO) else {
+            return None;
+        };
+        let records = (batch.bytes().len() <= bytes_max).then(|| from_batch(batch, self.next))?;
+        (self.next, self.reader) = (records.last().next(), None);
+        Some(records)
+    }
+
     /// The next whole groups; waits up to `patience` when the end is reached.
     pub fn next(&mut self, patience: Duration) -> Result<Step, ReadError> {
         let records = match self.shared.tail.read(self.next, patience) {

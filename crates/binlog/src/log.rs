@@ -403,8 +403,15 @@ impl Log {
         segments.iter().map(|segment| segment.bytes_behind(opid, written)).sum()
     }
 
+    /// Has the log fsynced as soon as `opid` is written, whatever the policy. Does not wait.
+    pub fn request_sync(&self, opid: OpId) {
+        self.shared.tail.urge(opid.get());
+        self.shared.sync.force(opid);
+    }
+
     /// Waits until `opid` is durable, whatever the policy; false when the log fails or stops before.
     pub fn wait_durable(&self, opid: u64) -> bool {
+        self.shared.tail.urge(opid);
         self.shared.sync.wait_durable(&self.shared.progress, opid)
     }
 

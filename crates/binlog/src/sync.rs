@@ -16,8 +16,10 @@ use base::OpId;
 use crate::log::{Shared, SyncPolicy};
 use crate::newest::LogFile;
 use crate::progress::{Barrier, Progress};
+use crate::writer::REST;
 
-const EVERY_SECOND: Duration = Duration::from_secs(1);
+/// A record may have waited for the rest of the writer already.
+const EVERY_SECOND: Duration = Duration::from_secs(1).saturating_sub(REST);
 
 #[derive(Debug, Default)]
 struct State {

@@ -17,6 +17,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base::allocation::size_class;
+use base::buffer::Buffer;
 use base::{Epoch, OpId, UnixMs};
 
 /// What the master's clock said of records that follow one another. It may go back between two of them.
@@ -39,7 +40,7 @@ impl Times {
 /// The records of one commit: sealed, whole groups.
 #[derive(Debug)]
 pub struct Batch {
-    bytes: Vec<u8>,
+    bytes: Buffer,
     first: OpId,
     last: OpId,
     epoch: Epoch,
@@ -51,13 +52,13 @@ const BATCH_OVERHEAD: usize = size_of::<Batch>() + 3 * size_of::<usize>();
 
 impl Batch {
     pub(crate) fn new(
-        bytes: Vec<u8>,
+        bytes: impl Into<Buffer>,
         first: OpId,
         last: OpId,
         epoch: Epoch,
         times: Times,
     ) -> Batch {
-        Batch { bytes, first, last, epoch, times }
+        Batch { bytes: bytes.into(), first, last, epoch, times }
     }
 
     /// With it in memory there is so much less (bytes): for small records as much again as for the records.
@@ -117,6 +118,9 @@ struct Inner {
     /// OpID that the next batch begins with.
     next: OpId,
     waiting: u32,
+    /// The writer does not rest before this op is written.
+    urgent_op: u64,
+    is_writer_resting: bool,
     closed: bool,
 }
 
@@ -124,6 +128,8 @@ struct Inner {
 pub(crate) struct Tail {
     inner: Mutex<Inner>,
     news: Condvar,
+    /// Ends the rest of the writer.
+    alarm: Condvar,
     bytes_max: AtomicUsize,
 }
 
@@ -136,9 +142,16 @@ impl Tail {
             memory_bytes: 0,
             next,
             waiting: 0,
+            urgent_op: 0,
+            is_writer_resting: false,
             closed: false,
         };
-        Tail { inner: Mutex::new(inner), news: Condvar::new(), bytes_max: bytes_max.into() }
+        Tail {
+            inner: Mutex::new(inner),
+            news: Condvar::new(),
+            alarm: Condvar::new(),
+            bytes_max: bytes_max.into(),
+        }
     }
 
     /// Takes effect with the next [`Tail::shrink`].
@@ -229,6 +242,28 @@ impl Tail {
         inner.batches.iter().skip(from).take_while(fits).cloned().collect()
     }
 
+    /// Lets the writer, which goes on with `next`, rest for `time` or until [`Tail::urge`]. New batches do not wake the writer.
+    pub(crate) fn rest(&self, next: OpId, time: Duration) {
+        let may_rest = |inner: &mut Inner| {
+            inner.is_writer_resting = inner.urgent_op < next.get() && !inner.closed;
+            inner.is_writer_resting
+        };
+        let rested = self.alarm.wait_timeout_while(self.lock(), time, may_rest);
+        rested.unwrap_or_else(PoisonError::into_inner).0.is_writer_resting = false;
+    }
+
+    /// Has everything up to `opid` written without a rest.
+    pub(crate) fn urge(&self, opid: u64) {
+        let mut inner = self.lock();
+        if opid > inner.urgent_op {
+            inner.urgent_op = opid;
+            if std::mem::take(&mut inner.is_writer_resting) {
+                drop(inner);
+                self.alarm.notify_one();
+            }
+        }
+    }
+
     /// Waits for [`Tail::close`], but not longer than `patience`; whether it is closed.
     pub(crate) fn wait_closed(&self, patience: Duration) -> bool {
         let mut inner = self.lock();
@@ -259,6 +294,7 @@ impl Tail {
     /// Nothing will be published any more; those who wait are woken.
     pub(crate) fn close(&self) {
         self.lock().closed = true;
+        self.alarm.notify_one();
         self.news.notify_all();
     }
 }
@@ -314,6 +350,23 @@ mod tests {
         assert!(matches!(tail.read(opid(4), Duration::ZERO), TailRead::OnDisk));
         assert!(holds(&tail.read(opid(7), Duration::ZERO), 5));
         assert!(matches!(tail.read(opid(10), Duration::ZERO), TailRead::Idle));
+    }
+
+    #[test]
+    fn only_an_urge_for_an_unwritten_op_or_the_end_shortens_a_rest() {
+        let tail = Tail::new(OpId::FIRST, 0);
+        let lasts = |next, ms, event: &(dyn Fn() + Sync)| {
+            let (begun, time) = (std::time::Instant::now(), Duration::from_millis(ms));
+            std::thread::scope(|scope| {
+                scope.spawn(event);
+                tail.rest(OpId::new(next).unwrap(), time);
+            });
+            begun.elapsed() >= time
+        };
+        assert!(lasts(1, 10, &|| tail.publish(batch(1, 3, 100))));
+        assert!(!lasts(1, 60_000, &|| tail.urge(2)));
+        assert!(lasts(4, 10, &|| tail.urge(3)));
+        assert!(!lasts(4, 60_000, &|| tail.close()));
     }
 
     #[test]

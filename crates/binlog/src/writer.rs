@@ -8,8 +8,8 @@
 //! successor exists. Meanwhile the queue takes what comes, and raises backpressure at its bound. To keep that wait short, the
 //! syncer is asked for most of a segment before it is full.
 //!
-//! What stands in the log buffer nobody waits for: then it rests between two writes, so that a wake and a write serve
-//! many batches.
+//! Nobody waits for records that are in the log buffer. The writer then rests between two writes, so that one wake and one write
+//! serve many batches.
 //!
 //! No error ends the log. The batches stay in memory, nothing is claimed, and the same write is made again until it
 //! succeeds: at the very byte where it stopped when there was no space, else in a fresh file (see `newest`).
@@ -43,10 +43,9 @@ const FULL_RETRY: Duration = Duration::from_millis(200);
 const FAILED_RETRY: Duration = Duration::from_millis(500);
 
 /// Rest between two writes that nobody waits for. What replicas have of it at this master they have from memory.
-const REST: Duration = Duration::from_millis(1);
-/// The rest after a write of less than [`SMALL_WRITE_BYTES`], whose wake and system call cost more than its bytes.
-const REST_AFTER_SMALL: Duration = Duration::from_millis(5);
-const SMALL_WRITE_BYTES: usize = 64 << 10;
+pub(crate) const REST: Duration = Duration::from_millis(50);
+/// This many unwritten bytes end the rest.
+pub(crate) const REST_BYTES_MAX: u64 = 512 << 10;
 
 /// The space that a new segment takes in advance. That space doubles as the segment fills.
 const ALLOCATED_BYTES_MIN: u64 = 1 << 20;
@@ -101,12 +100,11 @@ impl Writer {
                 break;
             }
             self.next = last.next();
-            let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
             // So that it is the tail that frees them, which counts them until then.
             drop(batches);
             self.shared.tail.shrink(last);
             if self.shared.kept.load(Ordering::Relaxed) >= last.get() {
-                std::thread::sleep(if bytes < SMALL_WRITE_BYTES { REST_AFTER_SMALL } else { REST });
+                self.shared.tail.rest(self.next, REST);
             }
         }
         self.shared.sync.close();

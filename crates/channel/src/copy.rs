@@ -92,7 +92,7 @@ impl SlotCopy {
     }
 }
 
-/// Gives the master one chunk at a time, and takes at most half of its time: its clients and replicas must keep up.
+/// Gives the master one chunk at a time. While the master has clients, the copy takes at most half of its time.
 struct Loader {
     link: Mutex<NodeLink>,
     /// [`Loaded::slots_max`] of the last reply.
@@ -107,7 +107,9 @@ impl Loader {
         let loaded = link.call(&Call::Load, bytes).json::<Loaded>().await;
         let loaded = loaded.map_err(|error| format!("the master here: {error}"))?;
         self.slots_max.set(loaded.slots_max.max(1));
-        sleep(begun.elapsed().min(PAUSE)).await;
+        if !loaded.is_unused {
+            sleep(begun.elapsed().min(PAUSE)).await;
+        }
         Ok(loaded.missing)
     }
 }

@@ -33,7 +33,7 @@ use crate::state::{Mastership, Node, Shard, State, SwitchoverPhase};
 use crate::upgrades::model::Service;
 use crate::upgrades::seen::SeenPrograms;
 
-/// A host counts as heard of while its last report is not older; agents report ten times a second.
+/// A host counts as heard of while its last report is not older; even an idle agent reports twice a second.
 pub const FRESH_MS: u64 = 1500;
 /// A node counts as answering while it kept its agent waiting for less.
 pub const ANSWERING_MS: u64 = 1000;

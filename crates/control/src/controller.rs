@@ -24,8 +24,8 @@ use cluster::mastership::lease;
 use cluster::observed::{Moving, Observed, ReportRefused};
 use cluster::reconcile::decide;
 use cluster::state::{Applied, Command, State};
-use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, watch};
 
 use crate::consensus::{Consensus, ProposeError};
 
@@ -33,6 +33,10 @@ use crate::consensus::{Consensus, ProposeError};
 const TICK: Duration = Duration::from_millis(50);
 /// Each report causes a step. While all hosts have reported within this time and nothing is under way, ticks cause none.
 const CALM_MS: u64 = 150;
+/// The same while idle hosts send renewals.
+const IDLE_CALM_MS: u64 = 600;
+/// All hosts send whole reports for this long after a commit, or after a request has waited for reports, ms.
+const ACTIVE_MS: u64 = 1_000;
 /// A tick that comes so late shows that this process did not run: nothing is concluded from that time.
 const PAUSE_MS: u64 = 500;
 /// Decisions that may follow from each other in one step.
@@ -49,6 +53,8 @@ pub(crate) struct Controller {
     pub(crate) cluster: ClusterId,
     /// Wakes tasks that wait for a report, a commit or the next tick.
     changes: Notify,
+    /// Whether idle hosts may send renewals. Changes only under the lock of `leading`.
+    idle: watch::Sender<bool>,
     leading: Mutex<Option<Leading>>,
     /// Outlasts a leadership. Locked after `leading`.
     confirmed: Mutex<Confirmed>,
@@ -65,6 +71,8 @@ struct Leading {
     observed: Observed,
     /// When it was last looked at; that happens many times a second unless this process is stopped.
     looked: Tick,
+    /// See [`ACTIVE_MS`].
+    active_at: Tick,
 }
 
 impl Leading {
@@ -80,13 +88,23 @@ impl Leading {
 }
 
 /// See [`CALM_MS`].
-fn is_calm(state: &State, observed: &Observed, now: Tick) -> bool {
+fn is_calm(state: &State, observed: &Observed, now: Tick, silent_ms_max: u64) -> bool {
     let reports =
-        |host| observed.hosts.get(host).is_some_and(|seen| now.ms_since(seen.at) < CALM_MS);
+        |host| observed.hosts.get(host).is_some_and(|seen| now.ms_since(seen.at) < silent_ms_max);
     !state.hosts.is_empty()
         && state.hosts.keys().all(reports)
         && observed.shards.values().all(|shard| shard.masterless_since.is_none())
         && state.operations.running().next().is_none()
+}
+
+/// Whether no decision waits for a report or for a short deadline.
+fn is_settled(state: &State, observed: &Observed, now: Tick) -> bool {
+    is_calm(state, observed, now, IDLE_CALM_MS)
+        && observed.shards.values().all(|it| it.unserved_since.is_none() && it.switchover.is_none())
+        && observed.work.operations.running().next().is_none()
+        && observed.drill.is_none()
+        && state.scalings.is_empty()
+        && state.conversions.is_empty()
 }
 
 impl Controller {
@@ -96,6 +114,7 @@ impl Controller {
             consensus,
             cluster,
             changes: Notify::new(),
+            idle: watch::Sender::new(false),
             leading: Mutex::new(None),
             confirmed: Mutex::default(),
             stepping,
@@ -109,20 +128,49 @@ impl Controller {
         let mut servers = self.consensus.watch_servers();
         loop {
             self.follow_leadership().await;
-            let pause =
-                if self.with(|state, observed, now| is_calm(state, observed, now)).unwrap_or(false)
-                {
-                    Duration::from_millis(CALM_MS)
-                } else {
-                    self.notify();
-                    self.step_here().await;
-                    TICK
-                };
+            self.update_idle();
+            let is_idle = self.is_idle();
+            let calm = self.with(|state, observed, now| is_calm(state, observed, now, CALM_MS));
+            let pause = if is_idle || calm.unwrap_or(false) {
+                Duration::from_millis(CALM_MS)
+            } else {
+                self.notify();
+                self.step_here().await;
+                TICK
+            };
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = servers.changed() => {}
+                () = self.active(), if is_idle => {}
             }
         }
+    }
+
+    /// Whether idle hosts may send renewals instead of reports.
+    pub(crate) fn is_idle(&self) -> bool {
+        *self.idle.borrow()
+    }
+
+    /// Completes when the controller needs whole reports.
+    pub(crate) async fn active(&self) {
+        // The sender lives as long as `self`.
+        drop(self.idle.subscribe().wait_for(|is_idle| !is_idle).await);
+    }
+
+    fn update_idle(&self) {
+        let (mut memory, now) = (self.memory(), clock::tick());
+        let is_idle = memory.as_mut().is_some_and(|leading| {
+            leading.wake(now);
+            now.ms_since(leading.active_at) >= ACTIVE_MS
+                && is_settled(&self.consensus.state(), &leading.observed, now)
+        });
+        self.idle.send_if_modified(|was_idle| std::mem::replace(was_idle, is_idle) != is_idle);
+    }
+
+    /// Answers all parked renewals, and has the hosts send whole reports.
+    fn activate(&self) {
+        self.memory().iter_mut().for_each(|leading| leading.active_at = clock::tick());
+        self.update_idle();
     }
 
     async fn follow_leadership(&self) {
@@ -140,7 +188,8 @@ impl Controller {
             let looked = clock::tick();
             let mut observed = Observed::new(looked);
             observed.confirmed = self.confirmed();
-            *self.memory() = Some(Leading { term: servers.term, observed, looked });
+            *self.memory() =
+                Some(Leading { term: servers.term, observed, looked, active_at: looked });
         }
     }
 
@@ -149,6 +198,7 @@ impl Controller {
         let Some(Leading { term, observed, .. }) = self.memory().take() else { return };
         self.merge_confirmed(&observed.confirmed);
         tracing::info!(term, "no longer leader");
+        self.update_idle();
         self.notify();
     }
 
@@ -192,6 +242,12 @@ impl Controller {
 
     /// Completes at the next report or commit after this call, or at a tick without them. Call this before reading the state, and await it afterwards.
     pub(crate) fn changed(&self) -> Notified<'_> {
+        self.activate();
+        self.changed_in_background()
+    }
+
+    /// As [`changed`](Self::changed), for a permanent task. Idle hosts stay idle.
+    pub(crate) fn changed_in_background(&self) -> Notified<'_> {
         self.changes.notified()
     }
 
@@ -264,6 +320,7 @@ impl Controller {
         let accepted = self.with(|state, observed, now| {
             observed.accept(self.cluster, state, report, now).map(|()| now)
         })?;
+        self.update_idle();
         self.notify();
         accepted.map_err(|refused| {
             let code = match refused {
@@ -347,6 +404,7 @@ impl Controller {
         let branching = command.on_new_timeline().filter(|it| self.is_readable_by_all(it));
         let applied = self.consensus.propose(branching.unwrap_or_else(|| command.clone())).await?;
         self.note(command, &applied, decided);
+        self.activate();
         self.notify();
         Ok(applied)
     }
@@ -396,9 +454,11 @@ impl Controller {
         }
         let granted = self.with(|state, observed, now| {
             let grants = lease::grants(state, observed, host, now);
+            // Each nonce is older than the arrival of its report, however long the answer was parked.
+            let received = observed.hosts.get(host).map_or(now, |seen| seen.at);
             for grant in &grants {
                 if let Some(shard) = state.shard_of(grant.node) {
-                    observed.leases.note(shard.id, grant.epoch, now);
+                    observed.leases.note(shard.id, grant.epoch, received);
                 }
             }
             grants

@@ -89,8 +89,19 @@ impl Snapshot {
         is_compressing: bool,
         drain: Box<dyn Drain>,
     ) -> Result<Snapshot, SnapshotRunning> {
+        Snapshot::begin_of(SlotSet::all(), store, info, is_compressing, drain)
+    }
+
+    /// As [`begin`](Self::begin), with the keys of these slots only.
+    pub fn begin_of(
+        slots: SlotSet,
+        store: &mut Store,
+        info: &SnapshotInfo<'_>,
+        is_compressing: bool,
+        drain: Box<dyn Drain>,
+    ) -> Result<Snapshot, SnapshotRunning> {
         let encoder = Arc::new(Mutex::new(Encoder::new(store, info, is_compressing, drain)));
-        store.begin_snapshot(Box::new(Sink(Arc::clone(&encoder))))?;
+        store.begin_snapshot_of(slots, Box::new(Sink(Arc::clone(&encoder))))?;
         Ok(Snapshot { encoder, stamps: None })
     }
 

@@ -349,6 +349,14 @@ impl Batch {
         true
     }
 
+    /// As [`Batch::request`], where `bytes` were taken out of the input.
+    pub(crate) fn request_in<'b>(&'b mut self, index: usize, bytes: &'b [u8]) -> Next<'b> {
+        let request = &self.requests[index];
+        let args = Args::new(&bytes[request.bytes.clone()], &self.spans[request.spans.clone()]);
+        let later = &mut self.inputs[request.input + 1..];
+        Next { resolved: request.resolved, args, slot: request.slot, end: request.bytes.end, later }
+    }
+
     /// Request `index`.
     #[inline]
     pub(crate) fn request(&mut self, index: usize) -> Next<'_> {

@@ -58,7 +58,14 @@ pub(crate) fn hurry() {
 /// Starts the thread that frees large values; it ends when the last graveyard is dropped.
 pub(crate) fn background_graveyard() -> io::Result<Graveyard> {
     let (graveyard, garbage) = Graveyard::background();
-    let free = move || garbage.iter().for_each(drop);
+    let free = move || {
+        for value in &garbage {
+            drop(value);
+            if garbage.is_empty() {
+                store::memory::settle();
+            }
+        }
+    };
     thread::Builder::new().name("free".to_owned()).spawn(free)?;
     Ok(graveyard)
 }

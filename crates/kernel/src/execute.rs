@@ -11,6 +11,7 @@ mod transactions;
 
 use acl::Denial;
 use base::Slot;
+use base::buffer::Shared;
 use catalog::{CommandSpec, Flag, Property, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
@@ -214,6 +215,7 @@ impl ExecutionContext<'_> {
     /// One command of the cluster itself.
     #[cold]
     fn perform_internal(&mut self, token: Token, args: &Args<'_>) -> After {
+        self.node.parts_rest_until = None;
         let is_order =
             |name: &[u8]| args.get(1).is_some_and(|order| order.eq_ignore_ascii_case(name));
         if let Some(request) = self.transaction_request(token, args) {
@@ -349,7 +351,9 @@ impl ExecutionContext<'_> {
             let Node { removals, env, front, .. } = &mut *self.node;
             removals.note_command(env, self.keys, front, token, spec, op_before);
         }
-        self.keys.commit_if_large();
+        if self.keys.commit_if_large() {
+            self.node.feed_replicas(self.keys);
+        }
         self.tell_news(Current::client(token));
         if self.node.front.tracking.is_on() {
             self.track(token, spec, args);
@@ -418,7 +422,9 @@ impl ExecutionContext<'_> {
         };
         let before = buffer.len();
         self.keys.serve(session);
+        let mut shared = None;
         let reply = ReplyWriter::new(buffer, session.protocol)
+            .sharing(&mut shared)
             .with_version(session.version(self.node.env.redis_version));
         let mut command = CommandContext { keys: self.keys, reply, session };
         let result = run(&mut command, args);
@@ -428,8 +434,20 @@ impl ExecutionContext<'_> {
             if result.is_ok() {
                 end_skip(session);
             }
+        } else if let Some(bytes) = shared {
+            self.end_shared_reply(token, bytes);
         }
         result
+    }
+
+    /// See [`ReplyWriter::sharing`].
+    #[cold]
+    fn end_shared_reply(&mut self, token: Token, bytes: Shared) {
+        self.node.top_keys.replied += bytes.len() + 2;
+        if let Some(output) = self.node.front.net.output(token) {
+            output.append_shared(bytes);
+            output.buffer().extend_from_slice(b"\r\n");
+        }
     }
 
     fn call_node(
@@ -438,6 +456,7 @@ impl ExecutionContext<'_> {
         run: fn(&mut NodeContext<'_>, &Args<'_>) -> CmdResult,
         args: &Args<'_>,
     ) -> CmdResult {
+        self.node.parts_rest_until = None;
         let mut session =
             self.node.front.clients.take_session(token).expect("looked up by the caller");
         let position = self.node.front.net.output(token).map_or(0, |output| output.end());

@@ -48,7 +48,7 @@ impl Housekeeper {
     pub(crate) fn time_to_next(&self, node: &Node, now: UnixMs) -> Duration {
         let pause_end = node.env.holds.pause.map(|pause| pause.until);
         let deadlines = node.front.blocking.earliest_deadline().into_iter().chain(pause_end);
-        // An agent wakes its idle node about every 100 ms, and that turn can do the work of a beat that is no shorter.
+        // Its agent or a heartbeat often wakes a node within 100 ms, and that turn can do the work of a beat that is no shorter.
         let slack_ms = if node.replication.is_some() && beat_ms(node) >= 100 { 50 } else { 0 };
         let earliest = deadlines.fold(self.next_beat.plus_ms(slack_ms), UnixMs::min);
         // A clock that was set back must not stop the beat.

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use base::buffer::SHARED_BYTES_MIN;
 use net::Token;
 use wire::resp::request::ProtocolError;
 
@@ -39,6 +40,15 @@ pub(crate) enum Rest {
 }
 
 impl Input {
+    /// Whether the bytes are one long request and nothing else, so that the store can keep them.
+    #[inline]
+    pub(crate) fn is_one_long_request(&self) -> bool {
+        self.parsed >= SHARED_BYTES_MIN
+            && self.parsed == self.bytes.len()
+            && self.requests.len() == 1
+            && self.quoted.is_empty()
+    }
+
     /// Takes the bytes out: nothing of them runs in this batch, and they will be parsed again.
     pub(crate) fn withdraw(&mut self) -> Vec<u8> {
         (self.requests, self.parsed, self.rest) = (0..0, 0, Rest::Partial(0));

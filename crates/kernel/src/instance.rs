@@ -45,7 +45,7 @@ pub(crate) struct InstanceSettings {
     pub(crate) has_no_plain_port: bool,
     /// Changes that clients wait for, oldest first.
     wishes: VecDeque<Waiting>,
-    wishes_made: u64,
+    pub(crate) wishes_made: u64,
     /// The changes of the transaction that runs, and where their replies are.
     gathered: Option<(ChangeRequest, Vec<Range<usize>>)>,
     /// Replies of EXEC that wait, by the number of their change.

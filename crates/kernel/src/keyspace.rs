@@ -333,6 +333,11 @@ impl Keyspace {
         self.is_replica
     }
 
+    /// The newest op that this node has applied for its master; 0 at a master.
+    pub(crate) fn followed_op(&self) -> u64 {
+        if self.is_replica { self.newest_op() } else { 0 }
+    }
+
     pub fn set_replica(&mut self, is_replica: bool) {
         self.is_replica = is_replica;
         self.own_deadlines.clear();

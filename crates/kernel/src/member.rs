@@ -205,11 +205,14 @@ impl Member {
     pub fn run(mut self) -> Result<(), MemberError> {
         boot::hurry();
         let served = self.serve();
-        match self.executor.keys.detach_log() {
+        self.executor.hand_over();
+        let stopped = match self.executor.keys.detach_log() {
             // A log that failed cannot be stopped cleanly either; why it failed is the better answer.
             Some(log) => served.and(log.stop().map(drop).map_err(MemberError::Open)),
             None => served,
-        }
+        };
+        self.executor.node.replication.iter().for_each(|role| role.finish_links());
+        stopped
     }
 
     fn serve(&mut self) -> Result<(), MemberError> {

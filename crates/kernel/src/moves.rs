@@ -40,15 +40,15 @@ use crate::environment::Environment;
 use crate::eviction::data_bytes;
 use crate::frontend::Frontend;
 use crate::keyspace::Keyspace;
-use crate::pacer::{Others, Pacer, SLICE};
+use crate::pacer::{Others, Pacer};
 use crate::replicate::Replication;
 use crate::sharding::Sharding;
 use crate::surroundings::Surroundings;
 
-/// How long records of clients of the giving shard are applied between two turns.
+/// How long records of clients of the giving shard are applied between two turns, for all moves together.
 const FOLLOW_SLICE: Duration = Duration::from_millis(1);
 /// Between two looks at what waits for something that wakes nobody.
-const LOOK: Duration = Duration::from_millis(50);
+const LOOK: Duration = Duration::from_millis(10);
 
 const NO_ROOM: &str = "maxmemory leaves no room for these slots";
 
@@ -79,6 +79,8 @@ pub(crate) struct Moves {
     /// Slots on which commands are held.
     fenced: Option<SlotSet>,
     pacer: Pacer,
+    /// Counts the slices, so that the moves take turns at beginning a slice.
+    slices: usize,
     /// How long nothing has to be done; `None`: until something wakes the executor.
     rest: Option<Duration>,
 }
@@ -90,6 +92,22 @@ struct MoveContext<'a> {
     front: &'a Frontend,
     replication: &'a Replication,
     sharding: &'a Sharding,
+}
+
+/// The time that all moves share in one turn for copying and deleting. Following a log does not count.
+struct Slice {
+    length: Duration,
+    spent: Duration,
+}
+
+impl Slice {
+    /// Runs `step`, which gets its deadline.
+    fn spend<T>(&mut self, step: impl FnOnce(Awake) -> T) -> T {
+        let begin = awake_clock();
+        let result = step(begin.plus(self.length.saturating_sub(self.spent)));
+        self.spent += awake_clock().since(begin);
+        result
+    }
 }
 
 impl Moves {
@@ -208,7 +226,7 @@ impl Moves {
                 _ if work.is_some() => {}
                 // The grouping must be final. No later transaction changes the grouping while there are moves.
                 _ if keys.transactions.table.is_all_locked() => {}
-                MoveTask::Give { .. } => *work = Some(Work::Give(Give::new(keys.newest_op()))),
+                MoveTask::Give { .. } => *work = Some(Work::Give(Give::default())),
                 MoveTask::Take { .. } => *work = Some(Work::Take(Box::default())),
                 MoveTask::Drop if *has_taken => *work = Some(Work::Drop(Release::at_once(keys))),
                 MoveTask::Drop => *work = Some(Work::Drop(Release::default())),
@@ -276,6 +294,9 @@ impl Moves {
             if keys.serves_any(&order.slots) {
                 continue;
             }
+            if self.is_news {
+                take.note_routes(keys);
+            }
             take.hear(&changes, now);
             (is_taking, is_fenced) = (true, is_fenced || take.is_fenced());
             if self.is_news || keys.taking.is_none() {
@@ -297,10 +318,15 @@ impl Moves {
     /// Copies and deletes for a slice.
     fn work(&mut self, cx: MoveContext<'_>, keys: &mut Keyspace, begin: Awake) {
         let rest = self.pacer.rest(begin, Others::of(&cx.env.counters, 0));
-        let paced = if rest.is_none() { begin.plus(SLICE) } else { begin };
+        let length =
+            if rest.is_none() { self.pacer.slice_end(begin).since(begin) } else { Duration::ZERO };
+        let mut slice = Slice { length, spent: Duration::ZERO };
         let maxmemory = cx.env.limits.maxmemory;
         let (mut has_paced, mut has_urgent, mut waits) = (false, false, false);
-        for at in 0..self.all.len() {
+        let is_take = |one: &&Move| matches!(one.order.task, MoveTask::Take { .. });
+        let oldest_take = self.all.iter().filter(is_take).map(|one| one.order.id).min();
+        let (count, first) = (self.all.len(), self.slices);
+        for at in (0..count).map(|at| (first + at) % count) {
             let is_taken = self.is_taken(at);
             let Move { order, work, .. } = &mut self.all[at];
             match (&order.task, work) {
@@ -309,9 +335,10 @@ impl Moves {
                         continue;
                     }
                     waits = true;
-                    let order = Order { id: order.id, slots: &order.slots, from, shard: *shard };
+                    let (id, is_oldest) = (order.id, oldest_take == Some(order.id));
+                    let order = Order { id, slots: &order.slots, from, shard: *shard, is_oldest };
                     if take.is_following() {
-                        let until = awake_clock().plus(FOLLOW_SLICE);
+                        let until = awake_clock().plus(FOLLOW_SLICE / count as u32);
                         has_urgent |= take.step(order, cx, keys, until);
                     } else if maxmemory > 0 && data_bytes(cx.env, cx.front, keys) > maxmemory {
                         take.error = Some(NO_ROOM.to_owned());
@@ -319,7 +346,7 @@ impl Moves {
                         if take.error.as_deref() == Some(NO_ROOM) {
                             take.error = None;
                         }
-                        has_paced |= take.step(order, cx, keys, paced);
+                        has_paced |= slice.spend(|until| take.step(order, cx, keys, until));
                     }
                     if let Some(taking) = &mut keys.taking {
                         // At once: the next command may be a FLUSHALL.
@@ -336,14 +363,15 @@ impl Moves {
                     waits = true;
                     if release.is_allowed(cx, keys, &order.slots, monotonic_clock()) {
                         has_paced = true;
-                        release.step(keys, &order.slots, paced);
+                        slice.spend(|until| release.step(keys, &order.slots, until));
                     }
                 }
                 _ => {}
             }
         }
         if has_paced && rest.is_none() {
-            self.pacer.walked(begin, awake_clock());
+            self.pacer.walked(begin, begin.plus(slice.spent));
+            self.slices += 1;
         }
         self.rest = match (has_urgent, has_paced) {
             (true, _) => Some(Duration::ZERO),

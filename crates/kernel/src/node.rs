@@ -17,6 +17,7 @@ mod cuts;
 mod direct;
 mod grouping;
 mod routes;
+mod state_watch;
 pub(crate) mod transactions;
 
 use std::time::Duration;
@@ -85,6 +86,7 @@ pub struct Node {
     direct_use: direct::DirectUse,
     /// Settings are those of an instance, and change in its config servers. `None`: they are this node's own.
     pub(crate) instance: Option<Box<InstanceSettings>>,
+    state_watch: Option<state_watch::StateWatch>,
     pub scripts: Scripts,
     pub(crate) departure: Departure,
     pub(crate) eviction: Eviction,
@@ -98,6 +100,8 @@ pub struct Node {
     pub(crate) is_error_counted: bool,
     /// When the running command began, the data took more than `maxmemory`, and no key might go.
     pub(crate) is_full: bool,
+    /// Until then, a turn that runs only commands on data skips the parts of the node. `None`: a part may have work.
+    pub(crate) parts_rest_until: Option<Tick>,
 }
 
 /// The parts of a node that act on [`Surroundings`].
@@ -125,6 +129,7 @@ impl Node {
             grouping_ahead: None,
             direct_use: direct::DirectUse::default(),
             instance: None,
+            state_watch: None,
             scripts: Scripts::default(),
             departure: Departure::default(),
             eviction: Eviction::default(),
@@ -134,6 +139,7 @@ impl Node {
             metrics: Metrics::new(monotonic_clock()),
             is_error_counted: false,
             is_full: false,
+            parts_rest_until: None,
             // Last, because the environment measures the memory in use at the start.
             env: Environment::new(limits),
         }
@@ -267,6 +273,14 @@ impl Node {
     pub(crate) fn lacks_replicas(&self) -> bool {
         self.env.limits.wants_replicas
             && self.front.source.good < self.env.config.settings().min_replicas_to_write as usize
+    }
+
+    /// Sends the committed batches to the replicas.
+    #[inline]
+    pub(crate) fn feed_replicas(&mut self, keys: &Keyspace) {
+        if let (Some(role), Some(log)) = (&mut self.replication, keys.log()) {
+            role.feed_replicas(log.committed(), self.env.tick);
+        }
     }
 
     /// Why the node's role allows no write now.

@@ -1,11 +1,13 @@
-//! How much of the executor a walk gets.
+//! How much of the executor a walk gets: a checkpoint, a scrub, or the copying and deleting of a slot move.
 //!
 //! ```text
-//!   a busy node   slice---------------slice---------------slice---
-//!                 |<1>|<-- 3 to 31 -->|                    a third of what others leave, a quarter of the time at most
-//!   quiet         sliceslicesliceslicesliceslice|-----     all of it, until a command
-//!                                           command: waits for the rest of one slice
+//!   no request waits   slicesliceslice|request|-slicesliceslice   all of the time; a request waits for the rest of one slice
+//!   steady requests    slice---------------slice---------------
+//!                      |<1>|<-- 3 to 31 -->|                      a third of what others leave, a quarter of the time at most
 //! ```
+//!
+//! A thread that never sleeps must queue for a shared core, and its clients queue too. So after a slice that took far too
+//! long, the gaps between requests stay free for a while.
 //!
 //! The rest is reckoned from what the slice really took, so the share holds whatever keys, values and the machine are
 //! like. It is time, not turns: a turn can be a single command, and a slice in each would leave clients next to
@@ -19,7 +21,13 @@ use base::Awake;
 use crate::stats::Stats;
 
 /// Longest time that a walk takes at once, but for a single key that needs longer.
-pub(crate) const SLICE: Duration = Duration::from_micros(100);
+const SLICE: Duration = Duration::from_micros(100);
+/// The same in a gap between requests. Nearly every request meets such a slice.
+const GAP_SLICE: Duration = Duration::from_micros(40);
+/// A gap begins this long after a request. Until then the reply leaves, and the client's next request may come.
+const GAP_AFTER: Duration = Duration::from_micros(50);
+/// A slice that takes this long has waited for a core, or has met a large key.
+const OVERRUN: Duration = Duration::from_micros(500);
 /// A slice is followed by so many times its length for others, at least and at most.
 const REST_FACTOR_MIN: u64 = 3;
 const REST_FACTOR_MAX: u64 = 31;
@@ -33,14 +41,14 @@ const QUIET_AFTER: Duration = Duration::from_millis(1);
 /// What the executor has done for others, and how long it had nothing to do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Others {
-    /// Counters that move when it works: commands, and the newest op.
+    /// Counters that move when it works: commands, and the ops that a replica has applied.
     work: (u64, u64),
     waited_ns: u64,
 }
 
 impl Others {
-    pub(crate) fn of(counters: &Stats, newest_op: u64) -> Others {
-        Others { work: (counters.commands, newest_op), waited_ns: counters.waited_ns }
+    pub(crate) fn of(counters: &Stats, followed_op: u64) -> Others {
+        Others { work: (counters.commands, followed_op), waited_ns: counters.waited_ns }
     }
 }
 
@@ -53,6 +61,8 @@ pub(crate) struct Pacer {
     others: Others,
     /// When their work was last seen to move.
     busy_at: Awake,
+    /// No slice runs in a gap before this time, because of an overrun.
+    gaps_from: Awake,
     /// Time between slices, and how much of it was spare, ns; halved when it is long enough.
     between_ns: u64,
     spare_ns: u64,
@@ -65,7 +75,8 @@ impl Pacer {
             self.others.work = others.work;
             self.busy_at = now;
         }
-        let until = self.rests_until.min(self.busy_at.plus(QUIET_AFTER));
+        let gap = self.busy_at.plus(GAP_AFTER).max(self.gaps_from);
+        let until = self.rests_until.min(gap).min(self.busy_at.plus(QUIET_AFTER));
         if now < until {
             return Some(until.since(now));
         }
@@ -78,6 +89,12 @@ impl Pacer {
         None
     }
 
+    /// When a slice must end that begins now.
+    pub(crate) fn slice_end(&self, now: Awake) -> Awake {
+        let is_in_gap = now < self.rests_until.min(self.busy_at.plus(QUIET_AFTER));
+        now.plus(if is_in_gap { GAP_SLICE } else { SLICE })
+    }
+
     /// A slice took this time.
     pub(crate) fn walked(&mut self, begin: Awake, end: Awake) {
         let parts = PARTS_OF_SPARE * self.between_ns / self.spare_ns.max(1);
@@ -85,6 +102,23 @@ impl Pacer {
         let slice_ns = end.0 - begin.0;
         self.rests_until = end.plus(Duration::from_nanos(slice_ns * factor));
         self.walked_at = end;
+        if end.since(begin) >= OVERRUN {
+            self.gaps_from = end.plus(WINDOW);
+        }
+    }
+}
+
+/// Paces movers whose steps are too long for a gap: the rounds of `keep-together`, and the copy for a region's join.
+/// Such a mover rests between its steps only while the node has clients.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ClientWatch {
+    commands: u64,
+}
+
+impl ClientWatch {
+    /// Whether no command has run since the previous call.
+    pub(crate) fn is_unused(&mut self, counters: &Stats) -> bool {
+        std::mem::replace(&mut self.commands, counters.commands) == counters.commands
     }
 }
 
@@ -129,16 +163,14 @@ mod tests {
         assert!(share(2_000, 100_000, |_| true) >= SECOND / 40, "but it gets on");
     }
 
-    /// Others are busy for so many of 100 µs. The walk takes a third of the rest, a quarter of the time at most: 250, 200, 133, 67 and
-    /// 33 of 1000, less some turns for which a slice has to wait.
+    /// Others are busy for a part of every 50 µs, so there is no gap.
     #[test]
-    fn what_others_leave_is_not_used_up() {
-        for (busy_us, least, most) in
-            [(10, 225, 251), (40, 175, 201), (60, 120, 135), (80, 50, 75), (90, 28, 45)]
+    fn what_steady_requests_leave_is_not_used_up() {
+        for (busy_us, least, most) in [(10, 200, 251), (20, 160, 210), (30, 105, 145), (40, 45, 80)]
         {
-            let walked = share(10_000, 100_000, |ns| ns % 100_000 < busy_us * 1_000);
+            let walked = share(10_000, 100_000, |ns| ns % 50_000 < busy_us * 1_000);
             let permille = walked / (SECOND / 1000);
-            assert!((least..=most).contains(&permille), "{busy_us} %: {permille} of 1000");
+            assert!((least..=most).contains(&permille), "{busy_us} µs: {permille} of 1000");
         }
     }
 
@@ -147,11 +179,21 @@ mod tests {
         assert!(share(2_000, 100_000, |_| false) >= SECOND / 100 * 99);
     }
 
-    /// A command every 100 µs: the gaps between them are not idleness.
     #[test]
-    fn clients_that_pause_between_commands_are_busy() {
-        let walked = share(2_000, 100_000, |ns| ns % 100_000 < 3_000);
-        assert!(walked <= SECOND / 4 + 200_000, "{walked}");
+    fn short_slices_fill_the_gaps_between_requests_until_a_slice_overruns() {
+        let at = |us: u64| Awake(SECOND + us * 1_000);
+        let others = |commands: u64| Others { work: (commands, 0), waited_ns: 0 };
+        let mut pacer = Pacer::default();
+        pacer.walked(at(0), at(100));
+        assert_eq!(pacer.rest(at(100), others(1)), Some(GAP_AFTER));
+        for begin in [150, 190, 230] {
+            assert_eq!(pacer.rest(at(begin), others(1)), None);
+            assert_eq!(pacer.slice_end(at(begin)), at(begin + 40));
+            pacer.walked(at(begin), at(begin + 40));
+        }
+        pacer.walked(at(270), at(3_000));
+        assert_eq!(pacer.rest(at(3_000), others(2)), Some(QUIET_AFTER));
+        assert_eq!(pacer.slice_end(at(4_000)), at(4_100));
     }
 
     #[test]

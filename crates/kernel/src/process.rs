@@ -1,12 +1,11 @@
-//! What the operating system knows of this process: read from /proc.
+//! What the operating system knows of this process.
 
 use std::sync::OnceLock;
 use std::{fs, thread};
 
 use base::number::parse_proc_bytes;
-
-/// Clock ticks of /proc/*/stat a second; the same on every Linux (USER_HZ).
-const TICKS_PER_SECOND: f64 = 100.0;
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::{TimeVal, TimeValLike as _};
 
 /// More I/O threads than this would only wait for the executor.
 const AUTO_IO_THREADS_MAX: usize = 8;
@@ -18,31 +17,32 @@ pub(crate) struct CpuTime {
     pub(crate) system: f64,
 }
 
-/// CPU time of all threads; zero where there is no /proc.
+/// CPU time of all threads.
 pub(crate) fn cpu() -> CpuTime {
-    cpu_of("/proc/self/stat")
+    cpu_of(UsageWho::RUSAGE_SELF)
 }
 
 /// CPU time of the calling thread.
 pub(crate) fn cpu_of_thread() -> CpuTime {
-    cpu_of("/proc/thread-self/stat")
+    cpu_of(UsageWho::RUSAGE_THREAD)
 }
 
-fn cpu_of(path: &str) -> CpuTime {
-    fs::read_to_string(path).ok().and_then(|stat| read_cpu(&stat)).unwrap_or_default()
-}
-
-/// Fields 14 and 15; the name in field 2 may hold anything, so counting starts behind its `)`.
-fn read_cpu(stat: &str) -> Option<CpuTime> {
-    let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11);
-    let mut seconds = || Some(fields.next()?.parse::<f64>().ok()? / TICKS_PER_SECOND);
-    Some(CpuTime { user: seconds()?, system: seconds()? })
+fn cpu_of(who: UsageWho) -> CpuTime {
+    let Ok(usage) = getrusage(who) else { return CpuTime::default() };
+    let seconds = |time: TimeVal| time.num_microseconds() as f64 / 1e6;
+    CpuTime { user: seconds(usage.user_time()), system: seconds(usage.system_time()) }
 }
 
 /// Memory of the process that is in RAM, bytes.
 pub(crate) fn resident_bytes() -> u64 {
     let table = fs::read_to_string("/proc/self/status").unwrap_or_default();
     parse_proc_bytes(&table, "VmRSS:").unwrap_or(0)
+}
+
+/// The path of the program at the first call.
+pub(crate) fn executable() -> &'static str {
+    static PATH: OnceLock<String> = OnceLock::new();
+    PATH.get_or_init(|| std::env::current_exe().unwrap_or_default().display().to_string())
 }
 
 /// RAM of the machine or the container at the first call, bytes.
@@ -72,10 +72,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_of_proc() {
-        let stat = "7 (a) b) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0";
-        assert_eq!(read_cpu(stat), Some(CpuTime { user: 2.5, system: 0.5 }));
-        assert_eq!(read_cpu("7 (a"), None);
+    fn the_system_reports_time_and_memory() {
+        let [thread, all] = [cpu_of_thread(), cpu()].map(|time| time.user + time.system);
+        assert!(all > 0.0 && all >= thread);
         assert!(resident_bytes() > 0 && system_bytes() > resident_bytes());
     }
 }

@@ -20,6 +20,7 @@ use transactions::participant::PAUSE_MS;
 use crate::clock::{Clock, monotonic_clock};
 use crate::keyspace::{Keyspace, ranges_of, slot_set};
 use crate::moves::Moves;
+use crate::pacer::ClientWatch;
 use crate::replicate::Replication;
 
 /// Time between two marks (ms): after writes, after writes while the slots have many positions, and without writes.
@@ -46,6 +47,7 @@ pub(crate) struct Regions {
     is_ordered: bool,
     /// The version of the order whose steps are in the log, and the newest op then.
     followed: Option<(u64, u64)>,
+    load_clients: ClientWatch,
     marked_at: Tick,
     collect_at: Tick,
     dissolve_at: Tick,

@@ -37,10 +37,10 @@ use wire::effect::Effect;
 
 use crate::clock::{awake_clock, monotonic_clock};
 use crate::keyspace::Keyspace;
-use crate::pacer::{Others, Pacer, SLICE};
+use crate::pacer::{Others, Pacer};
 
 /// Keys visited between two looks at the clock.
-const KEYS_PER_STEP: usize = 64;
+const KEYS_PER_STEP: usize = 32;
 /// Nodes of long lists and streams digested between two looks at the clock: some 64 KiB.
 const NODES_PER_STEP: usize = 8;
 /// Slots that differ and are named, of all that do.
@@ -224,6 +224,7 @@ impl Scrub {
         if self.rest.is_some() {
             return false;
         }
+        let until = self.pacer.slice_end(begin);
         let is_done = loop {
             // What the walk has come to is finished first.
             let is_working = self.stage.adding().is_some_and(|adding| adding.work(NODES_PER_STEP));
@@ -233,7 +234,7 @@ impl Scrub {
                     break true;
                 }
             }
-            if awake_clock() >= begin.plus(SLICE) {
+            if awake_clock() >= until {
                 break false;
             }
         };
@@ -300,7 +301,7 @@ impl Keyspace {
             return None;
         }
         let (adding, result) = (store.begin_digests_of(slots).ok()?, Arc::new(OnceLock::new()));
-        let keys = store.len() as u64;
+        let keys = (0..store.databases()).map(|db| store.db(db).len_in(slots) as u64).sum();
         scrub.stage = Stage::Moving { adding, keys, result: Arc::clone(&result) };
         Some(SlotsWalk(result))
     }

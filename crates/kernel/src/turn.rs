@@ -11,6 +11,7 @@
 //! - No reply leaves while a proxy may still answer from its cache with a value that has changed.
 //! - Nothing in a turn waits, except `accept` for something to do.
 
+mod long_request;
 mod parts;
 
 use std::collections::VecDeque;
@@ -41,7 +42,7 @@ use crate::peekers::peek_of;
 use crate::stats::{Counts, Waits};
 use crate::tracking::Current;
 use crate::write_gate::Caller;
-use crate::{boot, eviction, scrub};
+use crate::{boot, eviction};
 
 /// Wait for the log's writer when it has fallen behind: commands that may write are held, as they would only grow its queue.
 const LOG_PATIENCE: Duration = Duration::from_millis(2);
@@ -70,9 +71,6 @@ const TURNS_PER_STEP: u64 = 16;
 /// How much further than it has come an unfinished request may grow before it is looked at again (bytes).
 const PARTIAL_BYTES_MORE: usize = 1 << 20;
 
-/// Between two looks at the disk for clients that wait for it (WAITAOF).
-const DISK_PATIENCE: Duration = Duration::from_millis(10);
-
 /// The thread that owns the data, and its queues.
 #[derive(Debug)]
 pub struct Executor {
@@ -94,6 +92,8 @@ pub struct Executor {
     /// Turns in a row that have left their effects in the open batch of the log.
     turns_open: u32,
     waits: Waits,
+    /// The earliest deadline of the parts of the node, while they rest.
+    parts_due: Tick,
 }
 
 impl Executor {
@@ -129,6 +129,7 @@ impl Executor {
             scratch: Vec::new(),
             turns_open: 0,
             waits: Waits::default(),
+            parts_due: Tick(0),
         }
     }
 
@@ -186,29 +187,13 @@ impl Executor {
             let tick = monotonic_clock();
             let now = self.node.env.clock.at(tick);
             let beat = self.housekeeper.time_to_next(&self.node, now);
-            let replication = self.node.replication.as_ref();
-            let role = replication.map_or(Duration::MAX, |role| {
-                let recall = self
-                    .keys
-                    .interest
-                    .caches
-                    .hold()
-                    .map_or(Duration::MAX, |until| until.since(tick));
-                let patience = role.patience(tick).min(recall);
-                match self.node.participant.is_idle(&self.keys) {
-                    true => patience,
-                    false => patience.min(self.node.participant.patience()),
-                }
-            });
-            let disks = if self.node.front.blocking.quorums().is_empty() {
-                Duration::MAX
-            } else {
-                DISK_PATIENCE
+            let hold = self.keys.interest.caches.hold();
+            let recall = hold.map_or(Duration::MAX, |until| until.since(tick));
+            let parts = match self.node.parts_rest_until {
+                Some(_) => self.parts_due.since(tick),
+                None => self.patience_of_parts(tick),
             };
-            let walks = self.node.checkpointer.patience().min(self.keys.scrub.patience());
-            let walks =
-                walks.min(self.node.moves.patience()).min(self.node.defrag.patience(awake_clock));
-            beat.min(walks).min(role).min(disks).min(self.node.regions.patience())
+            beat.min(recall).min(parts).min(self.node.defrag.patience(awake_clock))
         }
     }
 
@@ -232,6 +217,7 @@ impl Executor {
     /// replies that it holds back. What clients have ready comes before that: their effects join the batch,
     /// and the writer, who may live on the same core, is woken once for all of them.
     fn wait(&mut self, patience: Duration) -> io::Result<()> {
+        self.node.feed_replicas(&self.keys);
         let is_owing = self.keys.has_open_batch() || self.node.front.barrier.oldest_op().is_some();
         if is_owing && !patience.is_zero() {
             self.node.front.net.wait(Some(Duration::ZERO), &mut self.events)?;
@@ -257,6 +243,9 @@ impl Executor {
     fn read(&mut self) {
         let mut events = std::mem::take(&mut self.events);
         for event in events.drain(..) {
+            if !matches!(event, Event::Received { .. }) {
+                self.node.parts_rest_until = None;
+            }
             match event {
                 Event::Accepted { token, peer, listener } => {
                     self.node.welcome(token, peer, listener);
@@ -292,6 +281,7 @@ impl Executor {
                     self.node.front.forget(&mut self.keys, token);
                 }
                 Event::Woken => {
+                    self.node.replication.iter().for_each(|role| role.listen_to_replicas());
                     while let Some(token) = self.node.welcome_arrival() {
                         self.node.front.ready.push(token);
                     }
@@ -453,6 +443,10 @@ impl Executor {
     /// Counts the commands that have run in `ran`.
     fn execute_input(&mut self, batch: &mut Batch, at: usize, ran: &mut Counts) -> After {
         let token = batch.inputs[at].token;
+        // The bytes of a Redis master are passed on after they have run.
+        if batch.inputs[at].is_one_long_request() && !self.node.follower.is_master_link(token) {
+            return self.execute_long(batch, at, ran);
+        }
         let pending = self.node.front.net.output_pending(token);
         let began = self.node.env.tick;
         let mut looked = began;
@@ -591,8 +585,10 @@ impl Executor {
         }
     }
 
-    fn hand_over(&mut self) {
+    /// Hands the open batch to the log and to the replicas.
+    pub(crate) fn hand_over(&mut self) {
         self.keys.commit();
+        self.node.feed_replicas(&self.keys);
         self.turns_open = 0;
     }
 
@@ -681,21 +677,12 @@ impl Executor {
         if self.node.env.counters.turns.is_multiple_of(TURNS_PER_STEP) {
             self.keys.housekeep();
         }
-        self.node.checkpointer.poll(&self.node.env, &mut self.node.front, &mut self.keys);
-        self.node.tend_bus();
-        self.node.front.tend_access();
-        if !self.node.front.requests.is_empty() {
-            self.context().carry_out_requests();
+        // A turn without commands has ended a wait at some deadline.
+        let tick = self.node.env.tick;
+        let may_rest = self.batch.count() > 0 && self.node.front.requests.is_empty();
+        if !may_rest || self.node.parts_rest_until.is_none_or(|until| tick >= until) {
+            self.tend_parts();
         }
-        self.replicate();
-        self.move_slots();
-        if self.node.regions.is_active(&self.keys) {
-            self.tend_regions();
-        }
-        self.node.draw_cut(&mut self.keys);
-        scrub::rounds::poll(&self.node.env, self.node.replication.as_deref(), &mut self.keys);
-        self.node.top_keys.poll(&self.node.env, &self.keys);
-        self.answer_waiting();
         if !self.node.env.is_cron_paused && self.housekeeper.is_due(&self.node, now) {
             self.batch.trim();
             if self.node.eviction.was_quiet() {
@@ -703,6 +690,7 @@ impl Executor {
             }
             self.look_after_clients();
             self.wake_claimers();
+            self.node.notify_agent(&self.keys);
             self.node.front.proxies.expire(monotonic_clock());
             self.node.front.send_to_proxies();
             self.node.front.show_lines(&mut self.node.env);

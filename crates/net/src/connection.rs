@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Instant;
 
-use rustix::net::{RecvFlags, SendFlags};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags};
 
 use crate::address::Address;
 use crate::admission::Unknown;
@@ -84,6 +84,8 @@ pub(crate) struct Connection {
     pub(crate) input_until: Option<Instant>,
     /// The socket took less than was offered; epoll announces when it takes more.
     pub(crate) write_blocked: bool,
+    /// Epoll announces room in the socket.
+    pub(crate) watches_room: bool,
     /// The announcement said that the peer ended: read until the end shows.
     pub(crate) ended: bool,
     /// The owner knows that the peer sends no more.
@@ -131,6 +133,7 @@ impl Connection {
             is_connecting: false,
             input_until: None,
             write_blocked: false,
+            watches_room: false,
             ended: false,
             is_end_told: false,
             closing: false,
@@ -222,7 +225,9 @@ impl Connection {
                 let progress = if self.ended { Progress::More } else { Progress::Idle };
                 return Ok((total, progress));
             }
-            if total >= READ_BYTES_MAX || self.is_full() {
+            // A long request stays alone in its buffer, which the owner can then keep.
+            let is_complete = self.input.len() == self.input_expected;
+            if total >= READ_BYTES_MAX || self.is_full() || is_complete {
                 return Ok((total, Progress::More));
             }
         }
@@ -241,13 +246,13 @@ impl Connection {
         Ok((rustix::io::read(&self.socket, spare)?, room))
     }
 
-    /// Makes room for more input. It grows by what has come already, so that reading costs no more than twice the bytes,
-    /// but not beyond what the request needs, as far as that is known.
+    /// Makes room for more input. The buffer grows by a multiple of the bytes that have come, so that few bytes are copied,
+    /// but not beyond the announced length of the request.
     fn make_room(&mut self, least: usize) {
         let (length, capacity) = (self.input.len(), self.input.capacity());
         let missing = self.input_expected.saturating_sub(length);
         if missing > 0 && capacity == length {
-            self.input.reserve_exact(missing.min(length.max(least)));
+            self.input.reserve_exact(missing.min((3 * length).max(least)));
         } else if missing == 0 && length < INPUT_AHEAD_MAX {
             self.input.reserve_exact(least);
         } else if missing == 0 {
@@ -270,7 +275,14 @@ impl Connection {
                 return Ok(Progress::More);
             }
             let share = sendable.len().min(WRITE_BYTES_MAX - total);
-            match rustix::net::send(&self.socket, &sendable[..share], SendFlags::NOSIGNAL) {
+            let sent = if self.output.all_sendable().is_some() {
+                rustix::net::send(&self.socket, &sendable[..share], SendFlags::NOSIGNAL)
+            } else {
+                let pieces = self.output.sendable_pieces(WRITE_BYTES_MAX - total);
+                let none = &mut SendAncillaryBuffer::default();
+                rustix::net::sendmsg(&self.socket, &pieces, none, SendFlags::NOSIGNAL)
+            };
+            match sent {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => {
                     self.output.advance(count);

@@ -14,7 +14,8 @@ mod threads;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
+use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -204,6 +205,11 @@ impl Driver {
     /// A handle by which other threads end a [`Driver::wait`].
     pub fn wake_handle(&self) -> Wake {
         self.poll.wake_handle()
+    }
+
+    /// Reports each input of a socket that has left this driver as [`Event::Woken`].
+    pub fn wake_on_input(&self, socket: &TcpStream) -> io::Result<()> {
+        self.poll.add_waker(socket.as_raw_fd())
     }
 
     // --- listeners

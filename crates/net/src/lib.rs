@@ -36,6 +36,7 @@ mod der;
 mod driver;
 mod encrypted;
 mod filter;
+mod gather;
 mod halves;
 mod key;
 mod listener;

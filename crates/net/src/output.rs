@@ -14,18 +14,22 @@
 //! - A sealed chunk never moves: a client that reads nothing costs memory, but no copies of what waits.
 
 use std::collections::VecDeque;
+use std::io::IoSlice;
 
 use base::allocation::size_class;
+use base::buffer::{Buffer, Shared};
 
 /// A buffer above this capacity (bytes) is given back as soon as it is empty.
 const KEPT_CAPACITY_MAX: usize = 64 << 10;
 /// A chunk of at least this many bytes is sealed before more is appended.
 const CHUNK_BYTES: usize = 1 << 20;
+/// Chunks that leave with one system call.
+const PIECES_MAX: usize = 16;
 
 /// Output of one connection: appended by its owner, released when it may leave.
 #[derive(Debug, Default)]
 pub struct Output {
-    sealed: VecDeque<Vec<u8>>,
+    sealed: VecDeque<Buffer>,
     /// Bytes of all sealed chunks.
     sealed_bytes: usize,
     newest: Vec<u8>,
@@ -63,7 +67,17 @@ impl Output {
     #[cold]
     fn seal(&mut self) {
         self.sealed_bytes += self.newest.len();
-        self.sealed.push_back(std::mem::take(&mut self.newest));
+        self.sealed.push_back(std::mem::take(&mut self.newest).into());
+    }
+
+    /// Appends bytes without copying them.
+    #[cold]
+    pub fn append_shared(&mut self, bytes: Shared) {
+        if !self.newest.is_empty() {
+            self.seal();
+        }
+        self.sealed_bytes += bytes.len();
+        self.sealed.push_back(Buffer::Shared(bytes));
     }
 
     /// Stream position of the end: what to release later, when only the bytes up to now may leave.
@@ -88,7 +102,7 @@ impl Output {
         if later > self.newest.len() {
             self.sealed_bytes += message.len();
         }
-        for chunk in self.sealed.iter_mut().chain([&mut self.newest]).rev() {
+        for chunk in self.sealed.iter_mut().map(Buffer::make_mut).chain([&mut self.newest]).rev() {
             if let Some(offset) = chunk.len().checked_sub(later) {
                 chunk.extend_from_slice(message);
                 return chunk[offset..].rotate_right(message.len());
@@ -118,18 +132,36 @@ impl Output {
 
     /// Memory that it takes (bytes).
     pub fn allocated(&self) -> usize {
-        self.sealed.iter().chain([&self.newest]).map(allocated).sum()
+        let sealed = self.sealed.iter().map(|chunk| size_class(chunk.capacity()));
+        sealed.sum::<usize>() + allocated(&self.newest)
     }
 
     /// What may be written now, as far as it lies in one piece; empty when nothing may.
     #[inline]
     pub(crate) fn sendable(&self) -> &[u8] {
-        let oldest = self.sealed.front().unwrap_or(&self.newest);
+        let oldest = self.sealed.front().map_or(self.newest.as_slice(), |chunk| &chunk[..]);
         let released = usize::try_from(self.released - self.base).unwrap_or(usize::MAX);
         &oldest[self.sent..released.min(oldest.len())]
     }
 
-    /// The same if it is all that may be written now.
+    /// Up to `bytes_max` of the bytes that may be written now. Unused pieces are empty.
+    pub(crate) fn sendable_pieces(&self, bytes_max: usize) -> [IoSlice<'_>; PIECES_MAX] {
+        let released = usize::try_from(self.released - self.base).unwrap_or(usize::MAX);
+        let (mut sent, mut left) = (self.sent, bytes_max.min(released - self.sent));
+        let mut chunks = self.chunks();
+        std::array::from_fn(|_| {
+            let unsent = &chunks.next().unwrap_or_default()[std::mem::take(&mut sent)..];
+            let piece = &unsent[..left.min(unsent.len())];
+            left -= piece.len();
+            IoSlice::new(piece)
+        })
+    }
+
+    fn chunks(&self) -> impl Iterator<Item = &[u8]> {
+        self.sealed.iter().map(|chunk| &chunk[..]).chain([self.newest.as_slice()])
+    }
+
+    /// As [`Output::sendable`], if that piece is all that may be written now.
     #[inline]
     pub(crate) fn all_sendable(&self) -> Option<&[u8]> {
         self.sealed.is_empty().then(|| self.sendable())
@@ -139,9 +171,10 @@ impl Output {
     #[inline]
     pub(crate) fn advance(&mut self, count: usize) {
         self.sent += count;
-        if !self.sealed.is_empty() {
-            self.give_sealed_back();
-        } else if self.sent == self.newest.len() {
+        if !self.sealed.is_empty() && !self.give_sealed_back() {
+            return;
+        }
+        if self.sent == self.newest.len() {
             self.base += self.sent as u64;
             self.sent = 0;
             if self.newest.capacity() >= CHUNK_BYTES {
@@ -168,18 +201,19 @@ impl Output {
         if !unsent.is_empty() {
             self.base -= unsent.len() as u64;
             self.sealed_bytes += unsent.len();
-            self.sealed.push_front(unsent);
+            self.sealed.push_front(unsent.into());
         }
     }
 
-    fn give_sealed_back(&mut self) {
-        let sent = self.sent;
-        if let Some(oldest) = self.sealed.pop_front_if(|oldest| oldest.len() == sent) {
+    /// Removes the sealed chunks that were sent. Returns whether none is left.
+    fn give_sealed_back(&mut self) -> bool {
+        while let Some(oldest) = self.sealed.pop_front_if(|oldest| oldest.len() <= self.sent) {
             self.sealed_bytes -= oldest.len();
             self.base += oldest.len() as u64;
-            self.sent = 0;
-            self.spent.push(oldest);
+            self.sent -= oldest.len();
+            self.spent.extend(oldest.into_allocation());
         }
+        self.sealed.is_empty()
     }
 
     /// Large buffers that are of no use any more.
@@ -190,7 +224,11 @@ impl Output {
 
     /// All buffers, of a connection that is gone.
     pub(crate) fn into_buffers(self) -> impl Iterator<Item = Vec<u8>> {
-        self.sealed.into_iter().chain([self.newest]).chain(self.spent)
+        self.sealed
+            .into_iter()
+            .filter_map(Buffer::into_allocation)
+            .chain([self.newest])
+            .chain(self.spent)
     }
 
     /// Gives the memory of an empty buffer back.
@@ -203,7 +241,7 @@ impl Output {
     /// What was released or not, and not sent.
     pub(crate) fn into_unsent(self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.pending());
-        for chunk in self.sealed.iter().chain([&self.newest]) {
+        for chunk in self.chunks() {
             bytes.extend_from_slice(chunk);
         }
         bytes.drain(..self.sent);
@@ -266,6 +304,29 @@ mod tests {
         assert!(sent == wanted[..wanted.len() - 3], "bytes, order or length differ");
         assert_eq!((output.pending(), output.end()), (3, wanted.len() as u64));
         assert_eq!(output.into_unsent(), [4, 4, 4]);
+    }
+
+    #[test]
+    fn shared_bytes_leave_in_their_place_however_the_socket_cuts_them() {
+        for share in 1..80 {
+            let (mut output, mut sent) = (Output::default(), Vec::new());
+            let value = Shared::new(b"value".to_vec());
+            for _ in 0..20 {
+                output.chunk().push(b'<');
+                output.append_shared(value.clone());
+                output.chunk().push(b'>');
+            }
+            for end in [31, output.end()] {
+                output.release_to(end);
+                while !output.sendable().is_empty() {
+                    let before = sent.len();
+                    output.sendable_pieces(share).iter().for_each(|it| sent.extend_from_slice(it));
+                    output.advance(sent.len() - before);
+                }
+                assert_eq!(sent, b"<value>".repeat(20)[..end as usize]);
+            }
+            assert!(value.into_allocation().is_some(), "the output holds the value no longer");
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! the turn is used up. Where there is a ring, the thread waits there, and the ring says when epoll has something.
 
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsRawFd as _, OwnedFd, RawFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,6 +48,8 @@ pub(crate) struct Poll {
     poll: mio::Poll,
     events: mio::Events,
     wake: Wake,
+    /// Epoll may have more than its last answer could hold. The ring does not announce that rest again.
+    has_more: bool,
     pub(crate) ready: Vec<Ready>,
 }
 
@@ -60,7 +62,13 @@ impl Poll {
             let registry = poll.registry();
             registry.register(&mut SourceFd(&descriptor), WAKE, mio::Interest::READABLE)?;
         }
-        Ok(Poll { poll, events: mio::Events::with_capacity(EVENTS_MAX), wake, ready: Vec::new() })
+        Ok(Poll {
+            poll,
+            events: mio::Events::with_capacity(EVENTS_MAX),
+            wake,
+            has_more: false,
+            ready: Vec::new(),
+        })
     }
 
     pub(crate) fn wake_handle(&self) -> Wake {
@@ -84,6 +92,23 @@ impl Poll {
         self.poll.registry().register(socket, mio::Token(source), both)
     }
 
+    /// Changes whether a source is announced when the socket has room.
+    pub(crate) fn watch_room(
+        &self,
+        socket: &mut dyn mio::event::Source,
+        source: usize,
+        is_wanted: bool,
+    ) -> io::Result<()> {
+        let input = mio::Interest::READABLE;
+        let interest = if is_wanted { input | mio::Interest::WRITABLE } else { input };
+        self.poll.registry().reregister(socket, mio::Token(source), interest)
+    }
+
+    /// Counts each input of this socket as a wake, until the socket is closed.
+    pub(crate) fn add_waker(&self, socket: RawFd) -> io::Result<()> {
+        self.poll.registry().register(&mut SourceFd(&socket), WAKE, mio::Interest::READABLE)
+    }
+
     pub(crate) fn remove(&self, socket: &mut dyn mio::event::Source) -> io::Result<()> {
         self.poll.registry().deregister(socket)
     }
@@ -97,10 +122,11 @@ impl Poll {
         self.ready.clear();
         let Some(ring) = ring else { return self.look(timeout) };
         ring.watch(self.wake.0.as_raw_fd(), self.poll.as_raw_fd())?;
-        ring.wait(timeout)?;
-        let signs = ring.take_signs();
-        if signs.has_ready_sources {
-            self.look(Some(Duration::ZERO))?;
+        ring.wait(if self.has_more { Some(Duration::ZERO) } else { timeout })?;
+        let mut signs = ring.take_signs();
+        if signs.has_ready_sources || self.has_more {
+            signs.is_woken |= self.look(Some(Duration::ZERO))?;
+            self.has_more = self.events.iter().count() == EVENTS_MAX;
         }
         Ok(signs.is_woken)
     }

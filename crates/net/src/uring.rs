@@ -270,7 +270,7 @@ impl Ring {
             self.watches_wake = true;
         }
         if !self.watches_sources {
-            let request = opcode::PollAdd::new(Fd(epoll), libc::POLLIN as u32);
+            let request = opcode::PollAdd::new(Fd(epoll), libc::POLLIN as u32).multi(true);
             self.queue(&request.build().user_data(SOURCES))?;
             self.watches_sources = true;
         }
@@ -381,7 +381,7 @@ impl Ring {
                 }
                 SOURCES => {
                     self.signs.has_ready_sources = true;
-                    self.watches_sources = false;
+                    self.watches_sources = cqueue::more(flags);
                 }
                 send if send & SEND_BIT != 0 => {
                     self.sends -= 1;

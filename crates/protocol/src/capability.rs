@@ -102,6 +102,8 @@ capabilities! {
     HostTakeover = "host-takeover", [];
     /// The Raft command that begins a timeline because a store has newer ops than the nodes.
     NewerArchive = "newer-archive", [];
+    /// The Raft command that begins a further move into a shard, and masters that take several moves at once.
+    ParallelMoves = "parallel-moves", [Agent, Node];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

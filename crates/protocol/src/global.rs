@@ -67,7 +67,8 @@ pub struct NodeOrder {
     /// The list is filled in when the order is sent. It is not stored, and `version` does not cover it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub read_only: Vec<MemberId>,
-    /// [`NodeProgress::unconfirmed`], once that stamp is stable in all shards of the region. Filled in like `read_only`.
+    /// [`NodeProgress::unconfirmed`], once that stamp is stable in all shards of the region.
+    /// The config server sets this field when it sends the order. The field is not stored, and `version` does not cover it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirmed: Option<u64>,
 }
@@ -349,6 +350,9 @@ pub struct Loaded {
     pub missing: Vec<SlotRange>,
     /// The most slots for the next copy. A load also rewrites the shard's own keys of these slots, while clients wait.
     pub slots_max: u16,
+    /// No client has used the master since the previous load, so the next load needs no rest.
+    #[serde(default)]
+    pub is_unused: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -55,6 +55,11 @@ impl Verb {
     /// The first word of every internal command.
     pub const COMMAND: &str = "POLLUX";
 
+    /// The option of STATE that asks a node for one [`Verb::CHANGED`]. Nodes before 0.5.0 ignore the option.
+    pub const NOTIFY: &str = "NOTIFY";
+    /// The simple string that a node sends between replies when its last state is outdated.
+    pub const CHANGED: &str = "CHANGED";
+
     /// Reads a verb in any case.
     pub fn parse(word: &[u8]) -> Option<Verb> {
         Verb::ALL.iter().copied().find(|verb| verb.name().as_bytes().eq_ignore_ascii_case(word))

@@ -189,7 +189,7 @@ fn receive_all(stream: &PassingStream, conf: &Conf, hub: &Hub) -> io::Result<usi
     if let Some((ms, is_all)) = offer.pause {
         pause::apply(hub, Some(Pause { until_ms: hub.now_ms().saturating_add(ms), is_all }));
     }
-    let (workers, mut count) = (hub.workers().min(hub.view().settings.threads), 0);
+    let (workers, mut count) = (hub.workers().min(hub.view().threads()), 0);
     while let Some(socket) = stream.receive_socket()? {
         let receive = || stream.receive(PART_BYTES_MAX);
         let (client, input, output) = (receive()?, receive()?, receive()?);

@@ -62,6 +62,11 @@ impl View {
         }
     }
 
+    /// How many workers take new clients.
+    pub(crate) fn threads(&self) -> usize {
+        self.settings.threads(self.routes.shards.len())
+    }
+
     /// Until a master has answered, the parameter is the best guess.
     pub(crate) fn grouping(&self) -> Grouping {
         self.health.grouping.clone().unwrap_or_else(|| self.settings.keep_together.clone().into())
@@ -536,7 +541,7 @@ impl Hub {
 
     /// Combines the reports of the listening workers: their common address, and the first problem.
     pub(crate) fn reports(&self) -> Report {
-        let listeners = self.mailboxes().take(self.view().settings.threads);
+        let listeners = self.mailboxes().take(self.view().threads());
         let reports: Vec<Report> = listeners.map(|worker| lock(&worker.report).clone()).collect();
         let first = reports.first().and_then(|report| report.listens);
         let are_all_there = reports.iter().all(|report| report.listens == first);

@@ -128,7 +128,7 @@ impl Proxy {
 
     /// Starts workers until there are as many as wanted. Those that are too many stay for the clients that they have.
     fn start_workers(&mut self, settings: &Settings) -> Result<(), ProxyError> {
-        while self.workers.len() < settings.threads {
+        while self.workers.len() < self.hub.view().threads() {
             let mut net = Driver::with(settings.backend)?;
             if let Some(why) = net.take_refusal().filter(|_| self.workers.is_empty()) {
                 info!(%why, "no io_uring: epoll moves the bytes of clients");

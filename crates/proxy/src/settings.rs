@@ -13,8 +13,8 @@ use protocol::parameters::{self, Values};
 
 use crate::tls::Tls;
 
-/// Worker threads unless `proxy-threads` says otherwise, on a host with as many cores.
-const THREADS_DEFAULT_MAX: usize = 4;
+/// Worker threads for few shards, on a host with as many cores.
+const THREADS_DEFAULT: usize = 4;
 pub(crate) const THREADS_MAX: usize = 64;
 
 /// Names are those of redis.conf where there is one.
@@ -66,8 +66,9 @@ pub(crate) struct Settings {
     pub(crate) disconnects_on_failure: bool,
     /// `proxy-cache-bytes`, of all workers together.
     pub(crate) cache_bytes: usize,
-    /// `proxy-threads`: how many workers take new clients.
-    pub(crate) threads: usize,
+    /// `proxy-threads`; 0: see [`Settings::threads`].
+    threads: usize,
+    cores: usize,
     /// `net`, for workers that begin.
     pub(crate) backend: Backend,
 }
@@ -132,6 +133,12 @@ pub(crate) fn plain_order(params: BTreeMap<String, String>) -> ProxyOrder {
 }
 
 impl Settings {
+    /// How many workers take new clients. By default each shard gets a worker, as long as half of the cores are left for nodes.
+    pub(crate) fn threads(&self, shards: usize) -> usize {
+        let default = self.cores.min(THREADS_DEFAULT).max(shards.min(self.cores / 2));
+        THREADS_MAX.min(if self.threads == 0 { default } else { self.threads })
+    }
+
     /// Before there was an order.
     pub(crate) fn none() -> Settings {
         Settings { is_told: false, ..Settings::of(&plain_order(BTreeMap::new())).0 }
@@ -196,10 +203,8 @@ impl Settings {
                 lag_ms_max: values.number("read-replicas-max-lag"),
                 master_weight: values.number("read-replicas-weight-master"),
             },
-            threads: match values.number::<usize>("proxy-threads") {
-                0 => cores.min(THREADS_DEFAULT_MAX),
-                threads => threads.min(THREADS_MAX),
-            },
+            threads: values.number("proxy-threads"),
+            cores,
             backend: Backend::parse(values.text("net")).expect("the table lists these names"),
         };
         (settings, wrong.into_iter().chain(problems).collect())
@@ -234,6 +239,15 @@ mod tests {
             settings: 7,
             ..plain_order(params.iter().map(own).collect())
         })
+    }
+
+    #[test]
+    fn threads_follow_cores_and_shards() {
+        for (cores, shards, threads) in
+            [(2, 16, 2), (8, 1, 4), (32, 8, 8), (32, 64, 16), (256, 99, 64)]
+        {
+            assert_eq!(Settings { cores, ..Settings::none() }.threads(shards), threads);
+        }
     }
 
     #[test]

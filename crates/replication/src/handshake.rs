@@ -3,14 +3,15 @@
 //! ```text
 //!   > POLLUX HELLO ...                                  see protocol::handshake
 //!   > POLLUX SYNC <epoch-opid> <history> [FULL <code>] [PART <epoch-opid> <bytes> <offset> <crc>] [NOT <epoch-opid>]
-//!       [READS <ip:port>] [PACE]
+//!       [READS <ip:port>] [PACE] [GATHER]
 //!   < +CONTINUE <opid>                                  cut your log after opid; frames follow
 //!   < +FULL <opid> <history> <code> <reason ...>        your history is ours up to opid; a snapshot follows
 //! ```
 //!
 //! A replica sends `FULL` if it cannot continue from the common point, `PART` if it has the first bytes of
 //! an image, and `NOT` if it could not load the image at that position. `READS` says where clients read from the
-//! replica, and `PACE` that the replica knows that frame. A master that takes these two words has `reads` and `pace` in its answer to HELLO.
+//! replica, `PACE` that the replica knows that frame, and `GATHER` that the replica knows padding and bare records.
+//! A master that takes these three words names them in its answer to HELLO.
 //!
 //! Invariant: identity is compared before anything else is looked at or changed.
 
@@ -128,6 +129,8 @@ pub struct SyncRequest {
     pub readers: Option<SocketAddr>,
     /// The replica knows `Frame::Pace`.
     pub takes_pace: bool,
+    /// Padding ends a pause of the replica, and records need no second checksum.
+    pub gathers: bool,
 }
 
 impl SyncRequest {
@@ -141,6 +144,7 @@ impl SyncRequest {
             refused: None,
             readers: None,
             takes_pace: false,
+            gathers: false,
         }
     }
 
@@ -181,6 +185,10 @@ impl SyncRequest {
                     request.takes_pace = true;
                     rest
                 }
+                (b"GATHER", rest) => {
+                    request.gathers = true;
+                    rest
+                }
                 (b"NOT", [position, rest @ ..]) => {
                     request.refused = Some(word(position, "position")?);
                     rest
@@ -210,6 +218,9 @@ impl SyncRequest {
         }
         if self.takes_pace {
             words.push("PACE".to_owned());
+        }
+        if self.gathers {
+            words.push("GATHER".to_owned());
         }
         words.into_iter().map(String::into_bytes).collect()
     }
@@ -480,6 +491,7 @@ mod tests {
             refused: Some(position),
             readers: Some("[::1]:7".parse().unwrap()),
             takes_pace: true,
+            gathers: true,
             ..plain.clone()
         };
         for request in [plain, full] {

@@ -3,11 +3,13 @@
 //! ```text
 //!   master                                                                          replica
 //!
-//!   log ----------> sender thread --records, snapshots--> link thread --[ events ]--> executor
-//!   checkpoints --'       ^                                                              |
-//!              SnapshotQueue                                                             |
-//!   Replicas <----- ack thread <-- acknowledgements, promises -- ack thread <------------'
+//!   log ---> executor or sender thread --records, snapshots--> link thread --[ events ]--> executor
+//!   checkpoints --> SnapshotQueue --^                                                         |
+//!   Replicas <--- executor <------------ acknowledgements ------------------------------------'
 //! ```
+//!
+//! The executors send and read short messages themselves, without waiting. Threads do the work that takes long, and keep a link
+//! alive while an executor is busy.
 //!
 //! What follows from a role is decided by the kernel: when a replica connects, what it does with a snapshot, when its
 //! log is cut. Nodes of different shards speak with each other as well: one copies [`slots`] of another, and messages go
@@ -18,8 +20,10 @@
 //! - Everything that a peer can make grow is bounded.
 //! - Clocks are passed in ([`clocks::Clocks`]), so a simulation can run both ends in one thread.
 
+mod acks;
 pub mod bus;
 pub mod clocks;
+mod feed;
 pub mod handshake;
 pub mod link;
 pub mod listener;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   link thread   connect, read --> ReplicaProtocol --> [ Event queue ] --> executor
-//!   ack thread    <-- Ack (applied, written, fsynced) <------------------------'
+//!   Acks          <-- Ack (applied, written, fsynced) <------------------------'
 //! ```
 //!
 //! [`ReplicaProtocol`] has the messages. This module has the sockets, the threads, and the pauses between attempts.
@@ -11,8 +11,9 @@
 //! - The queue is bounded: a slow executor slows the socket, and no memory grows.
 //! - When the master is silent, or makes no progress, the link closes the connection and opens a new one.
 
-use std::io::{self, BufReader, Write as _};
+use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -21,19 +22,21 @@ use std::time::{Duration, Instant};
 use base::{Epoch, NodeId, Position, Tick, UnixMs};
 use binlog::{History, RawBatch, RawError};
 use crossbeam_channel::{Receiver, SendTimeoutError, Sender};
-use net::{Stream, Wake, WriteHalf};
+use net::{Stream, Wake};
 use trust::Name;
-use wire::frame::{Ack, Frame, FrameError};
+use wire::frame::{Ack, FrameError};
 use wire::resp::response::ResponseError;
 
+use crate::acks::Acks;
 use crate::clocks::Clocks;
 use crate::handshake::{FullReason, Identity, SyncRequest};
+use crate::pace::GATHERED_BYTES;
 use crate::partial_image::{ImageDirectory, ImageError, ReceivedImage};
 use crate::progress::{SyncProgress, SyncRestart, SyncStage};
 use crate::promises::KeptPromises;
 use crate::protocol::{READ_BYTES, ReplicaProtocol};
 
-/// Events that may wait for the executor; each holds a frame's worth of records.
+/// Events that may wait for the executor; each holds the records of one read, or of one long frame.
 const EVENTS_COUNT_MAX: usize = 64;
 pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// A master sends something every 100 ms.
@@ -41,8 +44,8 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The pause between two attempts grows from the first to the last.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_LAST: Duration = Duration::from_millis(250);
-/// Acknowledgements are sent at least this often, also without a change.
-const ACK_EVERY: Duration = Duration::from_secs(1);
+/// While nothing at the master waits, acknowledgements have at least the first distance, and at most the second, ms.
+const ACK_GAP_MS: Range<u64> = 40..100;
 
 /// What a link tells the executor.
 #[derive(Debug)]
@@ -159,17 +162,7 @@ pub struct SnapshotOptions {
     pub stall_ms: u64,
 }
 
-/// What the ack thread sends to the master.
-#[derive(Debug, Default)]
-struct Reply {
-    ack: Ack,
-    /// The promise that was requested at this time is given.
-    promised: Option<Tick>,
-    /// Number of changes, by which the ack thread notices a new one.
-    changes: u64,
-}
-
-/// What the executor and the two threads share.
+/// What the executor and the link thread share.
 #[derive(Debug)]
 struct Shared {
     is_stopped: AtomicBool,
@@ -177,8 +170,11 @@ struct Shared {
     is_last: AtomicBool,
     /// The present connection, so that the executor can shut it down.
     socket: Mutex<Option<TcpStream>>,
-    reply: Mutex<Reply>,
+    /// Ends the pause between two connections. Used with the lock of `socket`.
     news: Condvar,
+    acks: Arc<Acks>,
+    /// Nothing at the master waits for acknowledgements.
+    is_relaxed: AtomicBool,
     uses_second_store: AtomicBool,
     stall_ms: AtomicU64,
     has_readers: AtomicBool,
@@ -208,6 +204,9 @@ impl Shared {
 pub struct Link {
     shared: Arc<Shared>,
     events: Receiver<Event>,
+    acked_at: Tick,
+    /// The last acknowledgement was held back.
+    owes_ack: bool,
 }
 
 impl Link {
@@ -218,7 +217,8 @@ impl Link {
             is_stopped: AtomicBool::new(false),
             is_last: AtomicBool::new(false),
             socket: Mutex::new(None),
-            reply: Mutex::new(Reply::default()),
+            acks: Arc::default(),
+            is_relaxed: AtomicBool::new(false),
             news: Condvar::new(),
             uses_second_store: AtomicBool::new(false),
             stall_ms: AtomicU64::new(u64::MAX),
@@ -226,7 +226,7 @@ impl Link {
         });
         let executor = EventSender { sender, wake, shared: Arc::clone(&shared) };
         (
-            Link { shared, events },
+            Link { shared, events, acked_at: Tick(0), owes_ack: false },
             LinkWorker { protocol: ReplicaProtocol::new(target, request, executor) },
         )
     }
@@ -255,8 +255,7 @@ impl Link {
             // The thread reads what the system has buffered, then the end. The socket may be closed already.
             let _ = socket.shutdown(Shutdown::Read);
         }
-        // The thread holds this lock from its check of the flags until it waits, so it cannot miss the call.
-        drop(lock(&self.shared.reply));
+        // The thread holds that lock from its check of the flags until it waits, so it cannot miss the call.
         self.shared.news.notify_all();
     }
 
@@ -265,15 +264,25 @@ impl Link {
         self.events.recv_deadline(deadline).ok()
     }
 
-    /// Acknowledges ops to the master. The ack thread sends it.
-    pub fn acknowledge(&self, ack: Ack) {
-        let mut reply = lock(&self.shared.reply);
-        if reply.ack != ack {
-            reply.ack = ack;
-            reply.changes += 1;
-            drop(reply);
-            self.shared.news.notify_all();
+    /// Whether something at the master may wait for acknowledgements.
+    pub fn is_awaited(&self) -> bool {
+        !self.shared.is_relaxed.load(Ordering::Relaxed)
+    }
+
+    /// Acknowledges ops to the master, now or with a later call: see [`Link::ack_due`].
+    pub fn acknowledge(&mut self, ack: Ack, now: Tick) {
+        self.owes_ack = ack != self.shared.acks.newest();
+        if self.owes_ack && (self.is_awaited() || now.ms_since(self.acked_at) >= ACK_GAP_MS.start) {
+            self.shared.acks.acknowledge(ack);
+            (self.acked_at, self.owes_ack) = (now, false);
         }
+    }
+
+    /// How long the executor may wait before the next [`Link::acknowledge`].
+    pub fn ack_due(&self, now: Tick) -> Option<Duration> {
+        let left = self.acked_at.plus_ms(ACK_GAP_MS.end).since(now);
+        // A node that loads a snapshot acknowledges nothing, and must not spin for that.
+        (self.owes_ack && !left.is_zero()).then_some(left)
     }
 }
 
@@ -284,7 +293,6 @@ impl Drop for Link {
             // It may be closed already.
             let _ = socket.shutdown(Shutdown::Both);
         }
-        drop(lock(&self.shared.reply));
         self.shared.news.notify_all();
     }
 }
@@ -312,13 +320,13 @@ impl EventSender {
         self.shared.stall_ms.load(Ordering::Acquire)
     }
 
-    /// Has the ack thread send the promise that was requested at `at` (by the master's clock).
     pub(crate) fn promise(&self, at: Tick) {
-        let mut reply = lock(&self.shared.reply);
-        reply.promised = Some(at);
-        reply.changes += 1;
-        drop(reply);
-        self.shared.news.notify_all();
+        self.shared.acks.promise(at);
+    }
+
+    /// See [`Link::is_awaited`].
+    pub(crate) fn set_relaxed(&self, is_relaxed: bool) {
+        self.shared.is_relaxed.store(is_relaxed, Ordering::Relaxed);
     }
 
     /// As [`EventSender::send`], but wakes the executor only if the queue is full. [`EventSender::flush`] must follow.
@@ -397,7 +405,7 @@ impl LinkWorker {
 
     /// The latest acknowledgement of the executor.
     pub fn ack(&self) -> Ack {
-        lock(&self.shared().reply).ack
+        self.shared().acks.newest()
     }
 
     /// Runs until the link is stopped, or the log must be cut first.
@@ -406,7 +414,9 @@ impl LinkWorker {
         self.protocol.find_partial_image();
         while !self.shared().is_stopped() && !self.shared().is_last() {
             let before = self.protocol.received();
-            let error = match self.follow() {
+            let followed = self.follow();
+            self.shared().acks.disconnect();
+            let error = match followed {
                 Ok(()) | Err(LinkError::Stopped) => return,
                 Err(error) => error,
             };
@@ -421,10 +431,10 @@ impl LinkWorker {
             let is_better = self.protocol.received() != before;
             pause = if is_better { RETRY_FIRST } else { (pause * 2).min(RETRY_LAST) };
             let shared = self.shared();
-            let reply = lock(&shared.reply);
-            let is_wanted = |_: &mut Reply| !shared.is_stopped() && !shared.is_last();
+            let socket = lock(&shared.socket);
+            let is_wanted = |_: &mut _| !shared.is_stopped() && !shared.is_last();
             // Only the end of the link ends the pause early.
-            drop(shared.news.wait_timeout_while(reply, pause, is_wanted));
+            drop(shared.news.wait_timeout_while(socket, pause, is_wanted));
         }
     }
 
@@ -456,68 +466,18 @@ impl LinkWorker {
             return Ok(());
         }
         // From here on only acknowledgements are sent.
-        let _acks = AckThread::start(self.shared(), output_half)?;
+        self.shared().acks.connect(output_half)?;
+        input.get_ref().expect_pauses();
         loop {
+            // After a full buffer, TLS may hold more bytes that the socket does not announce.
+            let is_drained = input.fill_buf()?.len() < READ_BYTES;
             self.protocol.read_from(&mut input)?;
             self.protocol.advance(&mut output)?;
             debug_assert!(output.is_empty(), "a replica that follows sends only acknowledgements");
             let pause = self.protocol.pace.pause(self.protocol.target.clocks.tick());
-            if !self.shared().is_urgent() {
-                thread::sleep(pause);
+            if is_drained && !pause.is_zero() && !self.shared().is_urgent() {
+                input.get_ref().gather(GATHERED_BYTES, pause)?;
             }
         }
     }
-}
-
-/// The ack thread of one connection; dropping the handle ends it.
-#[derive(Debug)]
-struct AckThread {
-    shared: Arc<Shared>,
-    is_over: Arc<AtomicBool>,
-}
-
-impl AckThread {
-    fn start(shared: &Arc<Shared>, mut output_half: WriteHalf) -> io::Result<AckThread> {
-        let is_over = Arc::new(AtomicBool::new(false));
-        let (shared_there, over_there) = (Arc::clone(shared), Arc::clone(&is_over));
-        thread::Builder::new().name("link-acks".to_owned()).spawn(move || {
-            if send_acks(&shared_there, &over_there, &mut output_half).is_err() {
-                // The link thread meets the same error when it reads.
-                let _ = output_half.socket().shutdown(Shutdown::Both);
-            }
-        })?;
-        Ok(AckThread { shared: Arc::clone(shared), is_over })
-    }
-}
-
-impl Drop for AckThread {
-    fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Release);
-        drop(lock(&self.shared.reply));
-        self.shared.news.notify_all();
-    }
-}
-
-fn send_acks(shared: &Shared, is_over: &AtomicBool, output_half: &mut WriteHalf) -> io::Result<()> {
-    let mut sent = None;
-    let is_ended = || shared.is_stopped() || is_over.load(Ordering::Acquire);
-    while !is_ended() {
-        let (ack, promised) = {
-            let reply = lock(&shared.reply);
-            let nothing_new = |reply: &mut Reply| sent == Some(reply.changes) && !is_ended();
-            let (mut reply, _) = shared
-                .news
-                .wait_timeout_while(reply, ACK_EVERY, nothing_new)
-                .unwrap_or_else(PoisonError::into_inner);
-            sent = Some(reply.changes);
-            (reply.ack, reply.promised.take())
-        };
-        let mut bytes = Vec::new();
-        Frame::Ack(ack).encode(&mut bytes);
-        if let Some(at) = promised {
-            Frame::Promise { at }.encode(&mut bytes);
-        }
-        output_half.write_all(&bytes)?;
-    }
-    Ok(())
 }

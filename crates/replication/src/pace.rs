@@ -1,7 +1,8 @@
 //! When a replica pauses between two reads, to apply many small batches at once.
 //!
-//! Each read wakes six threads in two processes, which costs more than the few ops of a small turn.
+//! Each read wakes four threads in two processes, which costs more than the few ops of a small turn.
 //! The master still sends at once. As far as TCP's window reaches, records wait in the replica's socket, and outlive the master there.
+//! A pause ends when [`GATHERED_BYTES`] have come, so a master can end a pause with padding.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,29 +10,41 @@ use std::time::Duration;
 
 use base::Tick;
 
-/// The pause that a master allows, and the longest pause that a replica makes, ms.
-const DELAY_MS: u64 = 5;
-/// A client that has waited for replicas will probably wait again. There are no pauses for this long, ms.
+/// The pause while work in the background waits for replicas, ms. Version 0.4.0 knows no longer pause.
+pub(crate) const SHORT_MS: u64 = 5;
+/// The pause while nothing waits, ms.
+const LONG_MS: u64 = 50;
+/// Whoever has waited for replicas will probably wait again within this time, ms.
 const AWAITED_MS: u64 = 10_000;
-/// A read of this size is a large batch already, and pauses could fill the socket's buffer.
-const LARGE_BYTES: usize = 64 << 10;
-/// There are no pauses for this long after a large read, ms.
-const LARGE_MS: u64 = 100;
+/// This many bytes in the socket end a pause.
+pub(crate) const GATHERED_BYTES: usize = 32 << 10;
 
 /// The master's side: whether anything waits for the replicas. The executor shares this with the senders.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Demand {
-    awaited_until: Arc<AtomicU64>,
+    reply_until: Arc<AtomicU64>,
+    work_until: Arc<AtomicU64>,
 }
 
 impl Demand {
-    pub(crate) fn note_waiting(&self, now: Tick) {
-        self.awaited_until.store(now.plus_ms(AWAITED_MS).0, Ordering::Relaxed);
+    pub(crate) fn note_reply(&self, now: Tick) {
+        self.reply_until.store(now.plus_ms(AWAITED_MS).0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_work(&self, now: Tick) {
+        self.work_until.store(now.plus_ms(AWAITED_MS).0, Ordering::Relaxed);
     }
 
     /// The pause that replicas may make.
+    #[inline]
     pub(crate) fn delay_ms(&self, now: Tick) -> u64 {
-        if now.0 < self.awaited_until.load(Ordering::Relaxed) { 0 } else { DELAY_MS }
+        if now.0 < self.reply_until.load(Ordering::Relaxed) {
+            0
+        } else if now.0 < self.work_until.load(Ordering::Relaxed) {
+            SHORT_MS
+        } else {
+            LONG_MS
+        }
     }
 }
 
@@ -39,28 +52,37 @@ impl Demand {
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     allowed_ms: u64,
-    /// Bytes of records since the last call of [`Pace::pause`].
-    bytes: usize,
-    large_until: Tick,
+    /// Records have come since the last call of [`Pace::pause`].
+    has_records: bool,
+    /// The beginning of the last pause, and its length.
+    paused_at: Tick,
+    paused_ms: u64,
 }
 
 impl Pace {
     pub(crate) fn allow(&mut self, delay_ms: u64) {
-        self.allowed_ms = delay_ms.min(DELAY_MS);
+        self.allowed_ms = delay_ms.min(LONG_MS);
     }
 
-    pub(crate) fn note_records(&mut self, bytes: usize) {
-        self.bytes += bytes;
+    /// Whether nothing at the master waits for acknowledgements.
+    pub(crate) fn is_relaxed(&self) -> bool {
+        self.allowed_ms > SHORT_MS
     }
 
-    /// The pause before the next read.
+    pub(crate) fn note_records(&mut self) {
+        self.has_records = true;
+    }
+
+    /// The pause before the next read. Pauses double while records keep coming, as TCP's window does. So a short burst is
+    /// applied soon.
     pub(crate) fn pause(&mut self, now: Tick) -> Duration {
-        let bytes = std::mem::take(&mut self.bytes);
-        if bytes >= LARGE_BYTES {
-            self.large_until = now.plus_ms(LARGE_MS);
+        if !std::mem::take(&mut self.has_records) {
+            return Duration::ZERO;
         }
-        let is_trickle = bytes > 0 && now >= self.large_until;
-        Duration::from_millis(if is_trickle { self.allowed_ms } else { 0 })
+        let is_steady = now.ms_since(self.paused_at) <= 2 * LONG_MS;
+        let doubled_ms = if is_steady { 2 * self.paused_ms } else { 0 };
+        (self.paused_at, self.paused_ms) = (now, doubled_ms.max(1).min(self.allowed_ms));
+        Duration::from_millis(self.paused_ms)
     }
 }
 
@@ -69,28 +91,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_pauses_after_few_records_if_its_master_allows() {
+    fn pauses_grow_while_records_keep_coming_as_far_as_the_master_allows() {
         let mut pace = Pace::default();
-        for (ms, allowed, bytes, expect) in [
-            (0, 0, 100, 0),
-            (1, 5, 100, 5),
-            (6, 5, 0, 0),
-            (7, u64::MAX, 100, 5),
-            (20, 5, LARGE_BYTES, 0),
-            (119, 5, 100, 0),
-            (120, 5, 100, 5),
-        ] {
+        let mut pause = |ms, allowed| {
             pace.allow(allowed);
-            pace.note_records(bytes);
-            assert_eq!(pace.pause(Tick(0).plus_ms(ms)).as_millis(), expect, "at {ms} ms");
-        }
+            assert!(pace.pause(Tick(0).plus_ms(ms)).is_zero(), "no records have come");
+            pace.note_records();
+            pace.pause(Tick(0).plus_ms(ms)).as_millis()
+        };
+        assert_eq!(
+            [0, 1, 3, 7, 15, 31, 63].map(|ms| pause(ms, u64::MAX)),
+            [1, 2, 4, 8, 16, 32, 50]
+        );
+        assert_eq!([pause(113, 5), pause(214, 50), pause(215, 0)], [5, 1, 0]);
     }
 
     #[test]
     fn a_master_allows_pauses_again_when_nothing_has_waited_for_a_while() {
         let demand = Demand::default();
-        demand.note_waiting(Tick(0));
-        let delays = [AWAITED_MS - 1, AWAITED_MS].map(|ms| demand.delay_ms(Tick(0).plus_ms(ms)));
-        assert_eq!(delays, [0, DELAY_MS]);
+        demand.note_reply(Tick(0));
+        demand.note_work(Tick(0).plus_ms(1));
+        let delays = [AWAITED_MS - 1, AWAITED_MS, AWAITED_MS + 1];
+        assert_eq!(delays.map(|ms| demand.delay_ms(Tick(0).plus_ms(ms))), [0, SHORT_MS, LONG_MS]);
     }
 }

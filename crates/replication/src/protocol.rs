@@ -18,9 +18,10 @@
 
 use std::io::BufRead;
 
+use base::buffer::{Buffer, Shared};
 use base::{Epoch, NodeId, Position, Tick};
 use binlog::{History, RawBatch};
-use wire::frame::Frame;
+use wire::frame::{self, Frame, HEADER_BYTES};
 use wire::resp::response::{Response, ResponseLimits, decode, encode_command};
 
 use crate::handshake::{ReceivedAnswer, SyncRequest};
@@ -146,6 +147,7 @@ impl ReplicaProtocol {
             let is_told = answer.get("reads").is_some();
             self.request.readers = self.target.readers.filter(|_| is_told);
             self.request.takes_pace = answer.get("pace").is_some();
+            self.request.gathers = answer.get("gather").is_some();
             write_command(output, &self.request.words());
             self.phase = Phase::Asked;
         }
@@ -225,34 +227,86 @@ impl ReplicaProtocol {
 
     /// Handles the complete frames of a stream of records.
     fn receive(&mut self) -> Result<(), LinkError> {
-        let (mut taken, known) = (0, (self.request.position, self.master_end));
-        while let Some((frame, length)) = Frame::decode(&self.input[taken..])? {
-            let has_waited = match frame {
-                Frame::Records(records) => {
-                    self.pace.note_records(records.len());
-                    let batch = RawBatch::validate(records.to_vec(), self.request.position)?;
-                    let begun = batch.continue_history(&mut self.request.history);
-                    begun.map_err(|_| LinkError::Unexpected("records of an older epoch"))?;
-                    self.request.position = batch.end();
-                    self.executor.queue(Event::Records(batch))?
+        let news = |this: &Self| (this.request.position, this.master_end, this.pace.is_relaxed());
+        let known = news(self);
+        self.receive_long_frame()?;
+        let (input, mut records) = (std::mem::take(&mut self.input), Vec::new());
+        let taken = self.receive_frames(&input, &mut records);
+        self.input = input;
+        // Also before a broken frame: these may be the last records of a lost master.
+        self.queue_gathered(&mut records)?;
+        self.executor.set_relaxed(self.pace.is_relaxed());
+        self.executor.flush(known != news(self))?;
+        forget(&mut self.input, taken?);
+        self.check_progress()
+    }
+
+    /// A frame that is longer than a read keeps the buffer in which the frame has arrived. The log and the store share that buffer.
+    fn receive_long_frame(&mut self) -> Result<(), LinkError> {
+        let Some(length) = frame::length(&self.input).filter(|length| *length > READ_BYTES) else {
+            return Ok(());
+        };
+        match Frame::decode(&self.input)? {
+            Some((Frame::Records(_), _)) => {
+                let rest = self.input.split_off(length);
+                let mut whole = std::mem::replace(&mut self.input, rest);
+                whole.shrink_to_fit();
+                return self.queue_records(Buffer::Shared(Shared::new(whole).skip(HEADER_BYTES)));
+            }
+            None if self.input.capacity() - self.input.len() < READ_BYTES => {
+                // The length is not checked yet, so the buffer grows only with the bytes that have come.
+                let missing = length - self.input.len();
+                self.input.reserve_exact(missing.min(7 * self.input.len()) + READ_BYTES);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn queue_gathered(&mut self, records: &mut Vec<u8>) -> Result<(), LinkError> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        // The log keeps the buffer.
+        records.shrink_to_fit();
+        self.queue_records(std::mem::take(records).into())
+    }
+
+    fn queue_records(&mut self, records: Buffer) -> Result<(), LinkError> {
+        self.pace.note_records();
+        let batch = RawBatch::validate(records, self.request.position)?;
+        let begun = batch.continue_history(&mut self.request.history);
+        begun.map_err(|_| LinkError::Unexpected("records of an older epoch"))?;
+        self.request.position = batch.end();
+        self.executor.queue(Event::Records(batch))?;
+        self.catch_up();
+        Ok(())
+    }
+
+    /// Returns the bytes of the complete frames in `input`. Records of neighbouring frames gather in `records`, to become one batch.
+    fn receive_frames(&mut self, input: &[u8], records: &mut Vec<u8>) -> Result<usize, LinkError> {
+        let mut taken = 0;
+        while let Some((frame, length)) = Frame::decode(&input[taken..])? {
+            match frame {
+                Frame::Records(more) => {
+                    records.reserve(input.len() - taken);
+                    records.extend_from_slice(more);
                 }
                 Frame::Heartbeat { newest, at } => {
+                    self.queue_gathered(records)?;
                     let heard_at = self.target.clocks.tick();
                     self.target.promises.forget(heard_at);
                     let heartbeat = Event::Heartbeat { newest, time: at, heard_at };
                     let has_waited = self.executor.queue(heartbeat)?;
                     self.master_end = Some(newest);
                     // A replica that has everything is not stalled.
-                    has_waited || newest.opid <= self.request.position.opid
+                    if has_waited || newest.opid <= self.request.position.opid {
+                        self.watch.reset(self.target.clocks.awake());
+                    }
                 }
-                Frame::Pace { delay_ms } => {
-                    self.pace.allow(delay_ms);
-                    false
-                }
-                Frame::Ask { epoch, at, ttl_ms } => {
-                    self.promise(epoch, at, ttl_ms);
-                    false
-                }
+                Frame::Pace { delay_ms } => self.pace.allow(delay_ms),
+                Frame::Padding(_) => {}
+                Frame::Ask { epoch, at, ttl_ms } => self.promise(epoch, at, ttl_ms),
                 Frame::Close { reason } => return Err(LinkError::Farewell(reason.to_owned())),
                 Frame::Waiting { .. }
                 | Frame::SnapshotBegin { .. }
@@ -262,18 +316,10 @@ impl ReplicaProtocol {
                 | Frame::Ack(_) => {
                     return Err(LinkError::Unexpected("a stream of records"));
                 }
-            };
-            let now = self.target.clocks.awake();
-            let position = self.request.position.opid;
-            self.watch.note(SyncProgress::new(SyncStage::CatchingUp, position, 0), now);
-            if has_waited {
-                self.watch.reset(now);
             }
             taken += length;
         }
-        self.executor.flush(known != (self.request.position, self.master_end))?;
-        forget(&mut self.input, taken);
-        self.check_progress()
+        Ok(taken)
     }
 
     /// Promises the master not to take its place, unless this node was named its successor already.
@@ -328,6 +374,7 @@ impl ReplicaProtocol {
                 | Frame::Records(_)
                 | Frame::Ask { .. }
                 | Frame::Pace { .. }
+                | Frame::Padding(_)
                 | Frame::Promise { .. }
                 | Frame::Ack(_) => {
                     return Err(LinkError::Unexpected("a snapshot"));

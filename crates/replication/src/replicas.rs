@@ -2,11 +2,13 @@
 //!
 //! ```text
 //!   executor --attach(socket)--> sender thread   log --> replica     (sender.rs)
-//!            <--Replica--------- ack thread      <-- acknowledgements
+//!            --feed------------> small batches   log --> replica     (feed.rs)
+//!            <--listen---------- acknowledgements, promises
 //! ```
 //!
 //! Invariants
-//! - The executor reads atomics; it never touches a replica's socket, except to shut it down.
+//! - The executor never waits for a replica's socket.
+//! - A replica that sends no acknowledgement for [`SILENCE_MS_MAX`] is disconnected. A slow replica is not.
 //! - A slow replica costs the master no memory: it is sent from disk what memory no longer holds.
 //! - A transfer of a snapshot that makes no progress for too long is ended.
 
@@ -15,20 +17,29 @@ use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use base::{Awake, Epoch, NodeId, Tick};
 use binlog::{Consumer, Log};
 use mastership::PeerPromises;
-use net::{Stream, Wake};
-use wire::frame::Ack;
+use net::{ReadHalf, Stream, Wake};
+use wire::frame::{Ack, Frame};
 
 use crate::clocks::{Clocks, SharedClock};
+use crate::feed::Feed;
 use crate::handshake::{Answer, SyncRequest};
+use crate::link::lock;
 use crate::pace::Demand;
 use crate::progress::{StallDetector, SyncProgress, SyncStage};
-use crate::sender::{self, CheckpointMaker, Sources};
+use crate::sender::{CheckpointMaker, SendError, Sender, Sources, Streaming};
 use crate::snapshot_queue::SnapshotQueue;
 
+/// A replica acknowledges at least once a second.
+const SILENCE_MS_MAX: u64 = 10_000;
+/// Acknowledgements are small: a longer frame is a protocol error. Also the bytes that are read at once.
+const INPUT_BYTES_MAX: usize = 64 << 10;
+/// How long a master that stops waits for its senders, ms.
+const FINISH_MS_MAX: u64 = 100;
 /// Time between two samples of the newest op, ms: the resolution of `lag_ms`.
 const SAMPLE_MS: u64 = 50;
 /// A replica without data is sent the whole log if that has no more bytes than this, or than the newest checkpoint.
@@ -53,7 +64,7 @@ impl SharedPromises {
     }
 }
 
-/// A connected replica, shared by executor, sender and ack thread.
+/// A connected replica, shared by the executor and the sender thread.
 #[derive(Debug)]
 pub struct Replica {
     pub(crate) node: NodeId,
@@ -61,6 +72,9 @@ pub struct Replica {
     address: SocketAddr,
     /// `None` in a simulation.
     socket: Option<TcpStream>,
+    /// The input of the link, and the beginning of the next frame. Nobody waits for the socket under this lock.
+    input: Mutex<Option<(ReadHalf, Vec<u8>)>>,
+    pub(crate) feed: Feed<Box<Streaming>>,
     applied: AtomicU64,
     written: AtomicU64,
     fsynced: AtomicU64,
@@ -126,30 +140,77 @@ impl Replica {
         }
     }
 
-    /// Notes an acknowledgement and wakes the executor. Called by the ack thread.
     pub fn acknowledge(&self, ack: Ack) {
         self.applied.fetch_max(ack.applied, Ordering::AcqRel);
         self.written.fetch_max(ack.written, Ordering::AcqRel);
         self.fsynced.fetch_max(ack.fsynced, Ordering::AcqRel);
         self.heard_at.store(self.clocks.tick().0, Ordering::Release);
-        self.wake_executor();
+    }
+
+    fn silent_ms(&self, now: Tick) -> u64 {
+        now.ms_since(Tick(self.heard_at.load(Ordering::Acquire)))
+    }
+
+    /// Reads the frames that have come, without waiting. Returns whether there were any.
+    pub(crate) fn listen(&self) -> bool {
+        self.read_frames().inspect_err(|error| self.fail("listening to", error)).unwrap_or(false)
+    }
+
+    fn read_frames(&self) -> Result<bool, SendError> {
+        let mut locked = lock(&self.input);
+        let Some((half, input)) = locked.as_mut() else { return Ok(false) };
+        // Before the read, because this process may be stopped in between.
+        let now = self.clocks.tick();
+        let (mut buffer, mut total) = ([0; 1024], 0);
+        while total < INPUT_BYTES_MAX {
+            let count = match half.try_read(&mut buffer) {
+                Ok(0) => return Err(SendError::Closed("without a reason".to_owned())),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                read => read?,
+            };
+            total += count;
+            input.extend_from_slice(&buffer[..count]);
+            while let Some((frame, length)) = Frame::decode(input)? {
+                match frame {
+                    Frame::Ack(ack) => self.acknowledge(ack),
+                    Frame::Promise { at } => self.peer_promises.lock().hear(self.node, at),
+                    Frame::Close { reason } => return Err(SendError::Closed(reason.to_owned())),
+                    _ => return Err(SendError::Protocol),
+                }
+                input.drain(..length);
+            }
+        }
+        if input.len() > INPUT_BYTES_MAX {
+            return Err(SendError::Protocol);
+        }
+        if self.silent_ms(now) > SILENCE_MS_MAX { Err(SendError::Silent) } else { Ok(total > 0) }
+    }
+
+    /// Ends the link, and logs the first reason.
+    pub(crate) fn fail(&self, doing: &str, error: &SendError) {
+        if self.is_connected() {
+            let why: &dyn std::error::Error = error;
+            tracing::warn!(node = %self.node, error = why, "{doing} a replica ended");
+            self.close();
+        }
     }
 
     pub fn is_connected(&self) -> bool {
         self.is_connected.load(Ordering::Acquire)
     }
 
-    /// Ends the link, and with it its threads.
+    /// Ends the link, and its thread.
     pub fn close(&self) {
         self.is_connected.store(false, Ordering::Release);
         if let Some(socket) = &self.socket {
             // It may be closed already.
             let _ = socket.shutdown(Shutdown::Both);
         }
+        self.feed.call();
         self.wake_executor();
     }
 
-    fn wake_executor(&self) {
+    pub(crate) fn wake_executor(&self) {
         // It fails only when the executor is gone.
         let _ = self.wake.wake();
     }
@@ -179,6 +240,8 @@ pub struct Replicas {
     /// When a replica holds an op.
     pub hold: Hold,
     demand: Demand,
+    /// The newest op and the allowed pause at the last [`Replicas::feed`].
+    fed: (u64, u64),
     sent: Arc<AtomicU64>,
     clocks: Clocks,
 }
@@ -201,6 +264,7 @@ impl Replicas {
             samples: VecDeque::new(),
             hold: Hold::default(),
             demand: Demand::default(),
+            fed: (0, 0),
             sent: Arc::default(),
             clocks,
         }
@@ -208,7 +272,28 @@ impl Replicas {
 
     /// A reply waits for the replicas, so they must apply records without delay.
     pub fn note_waiting(&self, now: Tick) {
-        self.demand.note_waiting(now);
+        self.demand.note_reply(now);
+    }
+
+    /// Work in the background waits for the replicas, so their pauses must be short.
+    pub fn note_work(&self) {
+        self.demand.note_work(self.clocks.tick());
+    }
+
+    /// Sends the log up to `committed`, or has the threads do that. The executor calls this before each wait.
+    #[inline]
+    pub fn feed(&mut self, committed: u64, now: Tick) {
+        let news = (committed, self.demand.delay_ms(now));
+        if std::mem::replace(&mut self.fed, news) != news {
+            for replica in &self.list {
+                replica.feed.serve(|link| link.send_now(committed));
+            }
+        }
+    }
+
+    /// Reads the acknowledgements that have come. The executor calls this after each wake.
+    pub fn listen(&self) {
+        self.list.iter().for_each(|replica| _ = replica.listen());
     }
 
     /// Bytes that were sent to replicas since the last call.
@@ -216,7 +301,7 @@ impl Replicas {
         self.sent.swap(0, Ordering::Relaxed)
     }
 
-    /// Answers a replica and starts the threads that serve it. Closes an older link of the same node.
+    /// Answers a replica and starts its sender thread. Closes an older link of the same node.
     pub fn attach(
         &mut self,
         connection: ReplicaConnection,
@@ -227,12 +312,16 @@ impl Replicas {
     ) -> io::Result<Answer> {
         let ReplicaConnection { node, request, stream, unsent, clock } = connection;
         let socket = stream.socket().try_clone()?;
+        socket.set_nodelay(true)?;
+        let (input, output) = stream.split()?;
         let peer = (request.readers.unwrap_or(socket.peer_addr()?), Some(socket));
         let (answer, replica, consumer) =
             self.admit(node, peer, &request, log, (wake, peer_promises));
         let (log, queue) = (log.clone(), Arc::clone(queue));
         let sources = Sources { log, checkpoints, queue, clock, consumer };
-        let started = sender::start(&replica, stream, &unsent, answer, &request, sources);
+        *lock(&replica.input) = Some((input, Vec::new()));
+        let sender = Sender::new(Arc::clone(&replica), output, answer, &request, sources);
+        let started = sender.start(unsent);
         if started.is_err() {
             replica.close();
         }
@@ -268,6 +357,8 @@ impl Replicas {
             node,
             address,
             socket,
+            input: Mutex::new(None),
+            feed: Feed::new(),
             applied: AtomicU64::new(0),
             written: AtomicU64::new(0),
             fsynced: AtomicU64::new(0),
@@ -285,8 +376,11 @@ impl Replicas {
         (answer, replica, consumer)
     }
 
-    /// Removes closed links and samples the newest op. Called once a turn.
+    /// Removes closed and silent links, and samples the newest op.
     pub fn poll(&mut self, now: Tick, newest: u64) {
+        // The sender thread of a silent replica may wait for a full socket.
+        let silent = self.list.iter().filter(|replica| replica.silent_ms(now) > SILENCE_MS_MAX);
+        silent.for_each(|replica| _ = replica.listen());
         self.list.retain(|replica| replica.is_connected());
         let is_due = self.samples.back().is_none_or(|(at, _)| now.ms_since(*at) >= SAMPLE_MS);
         if is_due && self.samples.back().is_none_or(|(_, opid)| *opid != newest) {
@@ -311,6 +405,19 @@ impl Replicas {
                 replica.close();
             })
             .count()
+    }
+
+    /// After the log is closed: gives the senders up to [`FINISH_MS_MAX`] for their last records.
+    pub fn finish(&self) {
+        self.list.iter().for_each(|replica| replica.feed.call());
+        for _ in 0..FINISH_MS_MAX {
+            // A process that ends with unread input resets its connections, and unsent records are lost.
+            self.listen();
+            if !self.list.iter().any(|replica| replica.is_connected()) {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// Closes all links, when the mastership ends.
@@ -353,7 +460,7 @@ impl Replicas {
                 ack,
                 lag_ops: newest.saturating_sub(held),
                 lag_ms: self.lag_ms(now, held, newest),
-                silent_ms: now.ms_since(Tick(replica.heard_at.load(Ordering::Acquire))),
+                silent_ms: replica.silent_ms(now),
                 progress: replica.progress(newest),
             }
         };
@@ -363,8 +470,6 @@ impl Replicas {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use base::{ClusterId, Incarnation, Position, ShardId, UnixMs};
     use binlog::{Appender, Directory, Options, Owner, Retention, SyncPolicy};
     use wire::record::Flags;

@@ -1,4 +1,4 @@
-//! Two threads per replica: one sends, one listens for acknowledgements.
+//! Sends the log to one replica. A thread does that, except for the small batches of a replica that has caught up: see `feed`.
 //!
 //! ```text
 //!   +CONTINUE n                            records from n + 1, heartbeats
@@ -10,7 +10,6 @@
 //! - Records are sent as the log holds them, byte for byte, in whole groups.
 //! - The log after the answer, or after the chosen image, is kept for the replica until it has it, unless the replica
 //!   lags too far (`replica-log-bytes-max`).
-//! - A replica that sends no acknowledgement for [`SILENCE_MAX`] is disconnected. A slow one is not.
 //! - A transfer is continued only if the image begins with the bytes that the replica has, by their checksum.
 
 use std::fs::File;
@@ -21,12 +20,13 @@ use std::thread;
 use std::time::Duration;
 
 use base::{OpId, Position, Tick};
-use binlog::{Checkpoint, Consumer, Cursor, Log, ReadError, Step};
-use net::ReadHalf;
+use binlog::{Checkpoint, Consumer, Cursor, Log, ReadError, Records, Step};
+use net::WriteHalf;
 use wire::frame::{self, Frame, FrameError};
 
 use crate::clocks::SharedClock;
 use crate::handshake::{Answer, ImagePart, SyncRequest};
+use crate::pace::{GATHERED_BYTES, SHORT_MS};
 use crate::progress::{SyncProgress, SyncRestart, SyncStage};
 use crate::replicas::Replica;
 use crate::snapshot_queue::{OpenImage, Permit, SnapshotQueue};
@@ -34,12 +34,10 @@ use crate::throttle::Throttle;
 
 /// Time between two heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(100);
-/// A replica acknowledges at least once a second.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The executor sends up to this many bytes of records at once. The thread sends more, while the executor goes on.
+const EXECUTOR_BYTES_MAX: usize = 64 << 10;
 /// Bytes of an image that are compared between two heartbeats.
 const COMPARE_BYTES: u64 = 4 << 20;
-/// Acknowledgements are small: more unread bytes than this are a protocol error.
-const INPUT_BYTES_MAX: usize = 64 << 10;
 
 /// Why a replica's link ended.
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +48,8 @@ pub enum SendError {
     Log(#[from] ReadError),
     #[error("the replica closed the link: {0}")]
     Closed(String),
+    #[error("the replica acknowledges nothing")]
+    Silent,
     #[error("the replica sent something that is no acknowledgement")]
     Protocol,
     #[error("the replica's frame is broken")]
@@ -100,6 +100,8 @@ pub struct Sender<W> {
     newest_question: Tick,
     /// The pause that the replica was allowed last. `None`: the replica is too old to pause.
     delay_ms: Option<u64>,
+    /// See [`SyncRequest::gathers`].
+    gathers: bool,
 }
 
 /// An image to be sent from `offset` on.
@@ -117,32 +119,68 @@ pub struct ReplicationStream {
     cursor: Cursor,
     /// `None`: the replica lagged too far.
     consumer: Option<Consumer>,
+    /// The last step has found no records.
+    is_at_end: bool,
 }
 
-/// Starts both threads of a link. `unsent` is sent before the answer.
-pub(crate) fn start(
-    replica: &Arc<Replica>,
-    stream: net::Stream,
-    unsent: &[u8],
-    answer: Answer,
-    request: &SyncRequest,
-    sources: Sources,
-) -> io::Result<()> {
-    stream.socket().set_nodelay(true)?;
-    stream.socket().set_read_timeout(Some(SILENCE_MAX))?;
-    let acked = Arc::clone(replica);
-    let (listening, output) = stream.split()?;
-    let mut greeting = unsent.to_vec();
-    greeting.extend_from_slice(answer.line(&sources.log.history()).as_bytes());
-    let sender = Sender::new(Arc::clone(replica), output, answer, request, sources);
-    thread::Builder::new()
-        .name("replica-acks".to_owned())
-        .spawn(move || end("listening to", &acked, listen(listening, &acked)))?;
-    thread::Builder::new().name("replica-sender".to_owned()).spawn(move || {
-        let replica = Arc::clone(&sender.replica);
-        end("sending to", &replica, sender.run(&greeting));
-    })?;
-    Ok(())
+/// A sender that has only records left to send.
+#[derive(Debug)]
+pub(crate) struct Streaming {
+    sender: Sender<WriteHalf>,
+    stream: ReplicationStream,
+}
+
+impl Streaming {
+    /// Sends the records up to `newest`, without waiting. `false`: the thread must send a rest.
+    pub(crate) fn send_now(&mut self, newest: u64) -> bool {
+        self.sender.output.cork();
+        let collected = self.collect(newest);
+        // After an error the thread meets that error as well.
+        self.sender.output.uncork().unwrap_or(false) && collected.unwrap_or(false)
+    }
+
+    fn collect(&mut self, newest: u64) -> Result<bool, SendError> {
+        let Streaming { sender, stream } = self;
+        if sender.queue.zones.of(sender.replica.node).is_some() {
+            return Ok(false);
+        }
+        sender.set_pace()?;
+        let mut room = EXECUTOR_BYTES_MAX;
+        while stream.cursor.position().get() <= newest {
+            let Some(records) = stream.cursor.next_in_memory(room) else { return Ok(false) };
+            room -= records.bytes().len();
+            sender.send_records(stream, &records)?;
+        }
+        Ok(true)
+    }
+}
+
+impl Sender<WriteHalf> {
+    /// Starts the thread of the link. `unsent` is sent before the answer.
+    pub(crate) fn start(self, mut unsent: Vec<u8>) -> io::Result<()> {
+        unsent.extend_from_slice(self.answer.line(&self.log.history()).as_bytes());
+        thread::Builder::new().name("replica-sender".to_owned()).spawn(move || {
+            let replica = Arc::clone(&self.replica);
+            match self.run(&replica, &unsent) {
+                Ok(()) => replica.close(),
+                Err(error) => replica.fail("sending to", &error),
+            }
+        })?;
+        Ok(())
+    }
+
+    fn run(mut self, replica: &Replica, greeting: &[u8]) -> Result<(), SendError> {
+        self.output.write_all(greeting)?;
+        let mut link = Box::new(Streaming { stream: self.begin()?, sender: self });
+        while replica.is_connected() && link.sender.step(&mut link.stream)? {
+            if link.stream.is_at_end {
+                let since = replica.clocks.tick().since(link.sender.newest_heartbeat);
+                link = replica.feed.lend(link, HEARTBEAT.saturating_sub(since));
+                link.sender.output.flush()?;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl<W: Write> Sender<W> {
@@ -169,14 +207,8 @@ impl<W: Write> Sender<W> {
             newest_heartbeat: now,
             newest_question: now,
             delay_ms: request.takes_pace.then_some(0),
+            gathers: request.gathers,
         }
-    }
-
-    fn run(mut self, greeting: &[u8]) -> Result<(), SendError> {
-        self.output.write_all(greeting)?;
-        let mut stream = self.begin()?;
-        while self.replica.is_connected() && self.step(&mut stream, HEARTBEAT)? {}
-        Ok(())
     }
 
     /// Sends what comes between the answer and the records: a snapshot, if one was promised.
@@ -194,25 +226,19 @@ impl<W: Write> Sender<W> {
         let cursor = self.log.cursor(after_opid(after));
         // Tells the replica at once where the log ends.
         self.send_heartbeat()?;
-        Ok(ReplicationStream { cursor, consumer: Some(consumer) })
+        Ok(ReplicationStream { cursor, consumer: Some(consumer), is_at_end: false })
     }
 
-    /// Sends the next records, or waits for them up to `patience`. False: the log is closed.
-    pub fn step(
-        &mut self,
-        stream: &mut ReplicationStream,
-        patience: Duration,
-    ) -> Result<bool, SendError> {
-        match stream.cursor.next(patience)? {
+    /// Sends the next records, if there are any. False: the log is closed.
+    pub fn step(&mut self, stream: &mut ReplicationStream) -> Result<bool, SendError> {
+        let step = stream.cursor.next(Duration::ZERO)?;
+        self.set_pace()?;
+        stream.is_at_end = matches!(step, Step::Idle);
+        match step {
             Step::Records(records) => {
                 self.wait_for_zone_limit(records.bytes().len())?;
-                self.set_pace()?;
-                self.send_both(&frame::records_header(records.bytes()), records.bytes())?;
-                let before = records.first().get() - 1;
-                if let Some(consumer) = &stream.consumer {
-                    consumer.advance(before);
-                }
-                if self.is_heartbeat_due() && self.is_too_far(before) {
+                self.send_records(stream, &records)?;
+                if self.is_heartbeat_due() && self.is_too_far(records.first().get() - 1) {
                     // If the log is deleted before it is sent, reading it fails.
                     stream.consumer = None;
                 }
@@ -228,14 +254,30 @@ impl<W: Write> Sender<W> {
         Ok(true)
     }
 
-    /// Tells the replica when the pause that it may make has changed.
-    fn set_pace(&mut self) -> Result<(), SendError> {
-        let delay_ms = self.replica.demand.delay_ms(self.replica.clocks.tick());
-        if self.delay_ms.is_none_or(|told| told == delay_ms) {
-            return Ok(());
+    fn send_records(
+        &mut self,
+        stream: &ReplicationStream,
+        records: &Records,
+    ) -> Result<(), SendError> {
+        let header = if self.gathers { frame::bare_records_header } else { frame::records_header };
+        self.send_both(&header(records.bytes()), records.bytes())?;
+        if let Some(consumer) = &stream.consumer {
+            consumer.advance(records.first().get() - 1);
         }
+        Ok(())
+    }
+
+    /// Tells the replica when the allowed pause has changed, and ends a pause that is too long now.
+    fn set_pace(&mut self) -> Result<(), SendError> {
+        let allowed_ms = self.replica.demand.delay_ms(self.replica.clocks.tick());
+        let delay_ms = if self.gathers { allowed_ms } else { allowed_ms.min(SHORT_MS) };
+        let Some(told) = self.delay_ms.filter(|told| *told != delay_ms) else { return Ok(()) };
         self.delay_ms = Some(delay_ms);
-        self.send(&Frame::Pace { delay_ms })
+        self.send(&Frame::Pace { delay_ms })?;
+        if self.gathers && delay_ms < told {
+            self.send(&Frame::Padding(GATHERED_BYTES))?;
+        }
+        Ok(())
     }
 
     /// Waits until a replica in another zone may be sent `bytes`. Heartbeats and requests for promises are not limited.
@@ -252,7 +294,7 @@ impl<W: Write> Sender<W> {
     /// long.
     fn request_promise(&mut self) -> Result<(), SendError> {
         let at = self.replica.clocks.tick();
-        if at.since(self.newest_question) < HEARTBEAT {
+        if at.since(self.newest_question) < HEARTBEAT / 2 {
             return Ok(());
         }
         let Some((epoch, ttl_ms)) = self.replica.peer_promises.lock().question(at) else {
@@ -443,6 +485,10 @@ impl<W: Write> Sender<W> {
     fn send_heartbeat(&mut self) -> Result<(), SendError> {
         let now = self.replica.clocks.tick();
         self.newest_heartbeat = now;
+        // The executor may be busy for long, and then depends on the promises that have come meanwhile.
+        if self.replica.listen() {
+            self.replica.wake_executor();
+        }
         self.send(&Frame::Heartbeat { newest: self.log.position(), at: self.clock.at(now) })
     }
 
@@ -467,46 +513,6 @@ impl<W: Write> Sender<W> {
 
 fn after_opid(opid: u64) -> OpId {
     OpId::new(opid + 1).expect("one more than something is not zero")
-}
-
-/// Runs the ack thread.
-fn listen(mut input_half: ReadHalf, replica: &Replica) -> Result<(), SendError> {
-    let mut input = Vec::new();
-    let mut buffer = [0; 4096];
-    while replica.is_connected() {
-        let count = input_half.read(&mut buffer)?;
-        if count == 0 {
-            return Err(SendError::Closed("without a reason".to_owned()));
-        }
-        input.extend_from_slice(&buffer[..count]);
-        let mut taken = 0;
-        while let Some((frame, length)) = Frame::decode(&input[taken..])? {
-            match frame {
-                Frame::Ack(ack) => replica.acknowledge(ack),
-                Frame::Promise { at } => replica.peer_promises.lock().hear(replica.node, at),
-                Frame::Close { reason } => return Err(SendError::Closed(reason.to_owned())),
-                _ => return Err(SendError::Protocol),
-            }
-            taken += length;
-        }
-        input.drain(..taken);
-        if input.len() > INPUT_BYTES_MAX {
-            return Err(SendError::Protocol);
-        }
-    }
-    Ok(())
-}
-
-/// Ends the link when one of its threads ends.
-fn end(doing: &str, replica: &Replica, result: Result<(), SendError>) {
-    // The first thread has logged the reason.
-    if replica.is_connected()
-        && let Err(error) = result
-    {
-        let why: &dyn std::error::Error = &error;
-        tracing::warn!(node = %replica.node, error = why, "{doing} a replica ended");
-    }
-    replica.close();
 }
 
 /// Writes header and payload with as few calls as the kernel allows.

@@ -90,11 +90,6 @@ impl OpenImage {
         let is_there = is_joined && checkpoint.is_in(log.directory());
         is_there.then_some(OpenImage { file, checkpoint, consumer })
     }
-
-    /// The file from its beginning, what it is, and the hold on the log.
-    pub fn into_parts(self) -> (File, Checkpoint, Consumer) {
-        (self.file, self.checkpoint, self.consumer)
-    }
 }
 
 #[derive(Debug, Default)]

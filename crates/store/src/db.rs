@@ -34,7 +34,7 @@ const TABLES_AHEAD: usize = 24;
 const BUCKETS_AHEAD: usize = 12;
 
 /// Share of a table's buckets that falls on one key, for MEMORY USAGE.
-const CELL_BYTES: usize = 14;
+const CELL_BYTES: usize = 12;
 
 /// One database.
 #[derive(Debug, Default)]
@@ -335,7 +335,7 @@ impl Db {
         if entry.kind() != kind {
             return Err(ApplyError::WrongType);
         }
-        env.capture.before_change(self.image, entry);
+        env.capture.before_change(self.image, place.slot, entry);
         entry.set_clock(env.access.touched(entry.clock(), &mut env.rng));
         Ok(Some(entry))
     }
@@ -377,7 +377,7 @@ impl Db {
 
     /// As [`insert`](Self::insert) for a caller who knows the key's place.
     pub(crate) fn insert_at(&mut self, env: &mut Environment, place: Place, mut entry: Entry) {
-        env.capture.mark_visited(&mut entry);
+        env.capture.mark_visited(place.slot, &mut entry);
         let marks = Marks::of(&entry);
         self.insert_marked(env, place, entry, marks);
     }
@@ -386,7 +386,7 @@ impl Db {
     #[inline]
     fn insert_marked(&mut self, env: &mut Environment, place: Place, entry: Entry, after: Marks) {
         if let Some(old) = self.slots.find_same_mut(place, &entry) {
-            env.capture.before_removal(self.image, old);
+            env.capture.before_removal(self.image, place.slot, old);
             let old = std::mem::replace(old, entry);
             self.index(place, Marks::of(&old), after);
             self.bury(env, old);
@@ -412,7 +412,7 @@ impl Db {
                 self.prefetch_bucket(seat.place);
             }
             let Seat { place, marks } = seats[at];
-            env.capture.mark_new(&mut entry);
+            env.capture.mark_new(place.slot, &mut entry);
             self.insert_marked(env, place, entry, marks);
         }
     }
@@ -432,7 +432,7 @@ impl Db {
         if env.capture.walk.is_some()
             && let Some(entry) = self.slots.find_mut(place, key)
         {
-            env.capture.before_removal(self.image, entry);
+            env.capture.before_removal(self.image, place.slot, entry);
         }
         let entry = self.slots.remove(place, key)?;
         self.index(place, Marks::of(&entry), Marks::default());
@@ -464,7 +464,7 @@ impl Db {
             && let Some(entry) = self.slots.find_mut(place, key)
         {
             // The value lives on, so it is no removal for the image.
-            env.capture.before_change(self.image, entry);
+            env.capture.before_change(self.image, place.slot, entry);
         }
         let entry = self.take(env, place, key)?;
         let strand = if entry.is_in_strand() { env.capture.leave(self.image, key) } else { None };
@@ -505,12 +505,12 @@ impl Db {
             };
             let mut entry = Entry::new(key, expiry, body);
             entry.set_clock(env.access.fresh());
-            env.capture.mark_visited(&mut entry);
+            env.capture.mark_visited(place.slot, &mut entry);
             self.slots.insert_new(place, entry);
             self.index_key(place, false, expiry.is_some());
             return;
         };
-        env.capture.before_removal(self.image, entry);
+        env.capture.before_removal(self.image, place.slot, entry);
         entry.set_clock(env.access.touched(entry.clock(), &mut env.rng));
         let before = Marks::of(entry);
         let expiry = match expiry {
@@ -540,7 +540,7 @@ impl Db {
         let entry = self.slots.find_mut(place, key)?;
         let old = entry.expiry();
         if old != expiry {
-            env.capture.before_change(self.image, entry);
+            env.capture.before_change(self.image, place.slot, entry);
             entry.set_expiry(expiry);
             self.index_key(place, old.is_some(), expiry.is_some());
         }

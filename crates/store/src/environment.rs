@@ -1,5 +1,7 @@
 //! What every change needs besides the database it changes.
 
+use base::buffer::{Buffer, SHARED_BYTES_MIN, Shared};
+
 use crate::access::Access;
 use crate::graveyard::Graveyard;
 use crate::rng::Rng;
@@ -17,9 +19,22 @@ pub(crate) struct Environment {
     pub(crate) graveyard: Graveyard,
     /// For the chances of LFU counters only; no data depends on it.
     pub(crate) rng: Rng,
+    /// See [`Store::offer`](crate::Store::offer).
+    pub(crate) offered: Option<Shared>,
 }
 
 impl Environment {
+    /// As [`Body::string`], but shares an offered buffer instead of copying it.
+    #[inline]
+    pub(crate) fn string<'a>(&self, bytes: &'a [u8]) -> Body<'a> {
+        if bytes.len() >= SHARED_BYTES_MIN
+            && let Some(shared) = self.offered.as_ref().and_then(|offered| offered.adopt(bytes))
+        {
+            return Body::Large(Box::new(Buffer::Shared(shared)));
+        }
+        Body::string(bytes)
+    }
+
     /// Frees a value, in the background if that takes long.
     pub(crate) fn bury(&self, body: Option<Body<'static>>) {
         if let Some(body) = body

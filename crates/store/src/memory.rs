@@ -4,21 +4,26 @@
 //!   thread's counter  += size class   ── every KiB of difference ──▶  process counter   ◀── used_bytes()
 //! ```
 //!
-//! Counted is what an allocation takes, its jemalloc size class, not what was asked for; so
+//! Counted is what an allocation takes, its size class, not what was asked for; so
 //! `maxmemory` holds what Redis' `used_memory` would hold. The process counter is off by at most
 //! [`FLUSH_BYTES`] for each thread that lives or has lived.
+//!
+//! Entries and elements have [their own slabs](heap), and count in the same way. All other memory is from jemalloc.
 //!
 //! What is freed stays with jemalloc for a while. It gives it back while others allocate, so a process that has little to do
 //! after FLUSHALL would keep it for ever; therefore threads of jemalloc do this (`jemalloc-bg-thread`).
 //!
 //! This module is one of the few with `unsafe`: it is the allocator's interface.
 
+pub(crate) mod heap;
+mod pages;
 mod slabs;
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ffi::CStr;
 use std::ptr;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use base::allocation::size_class;
@@ -28,7 +33,18 @@ pub use slabs::{Slabs, Usage};
 /// a little of that not told, `used_memory` drifts, and `maxmemory` evicts keys for nothing.
 pub const FLUSH_BYTES: i64 = 1 << 10;
 
+/// A slab, or all slabs of a size class, are sparse if more than one place in this many is free.
+const SPARSE_ONE_IN: usize = 16;
+
 static PROCESS: AtomicI64 = AtomicI64::new(0);
+
+/// Whether the allocator of the program is a [`CountingAllocator`].
+static IS_COUNTING: LazyLock<bool> = LazyLock::new(|| {
+    let sum = AtomicI64::new(0);
+    let probe = || std::hint::black_box(Vec::<u8>::with_capacity(2 * FLUSH_BYTES as usize));
+    drop(follow(&sum, probe));
+    sum.into_inner() != 0
+});
 
 thread_local! {
     // Const and without destructor: using it never allocates.
@@ -71,7 +87,10 @@ pub fn follow<T>(sum: &AtomicI64, work: impl FnOnce() -> T) -> T {
 
 /// Tells the process what this thread has counted and not told. A thread that allocates and ends says so last, or the
 /// process' counter is off by what it kept, for good.
+///
+/// Also returns the thread's cached places to their slabs.
 pub fn settle() {
+    heap::flush_cache();
     let own = THREAD.try_with(|thread| thread.replace(0)).unwrap_or(0);
     PROCESS.fetch_add(own, Ordering::Relaxed);
 }
@@ -98,6 +117,8 @@ const PURGE: &CStr = c"arena.4096.purge";
 
 /// Gives all freed memory back to the system. It takes long where that is much: not for the executor.
 pub fn give_back_now() {
+    heap::flush_cache();
+    pages::give_back(usize::MAX);
     // SAFETY: this name takes and returns nothing.
     unsafe {
         let none = ptr::null_mut();
@@ -165,6 +186,14 @@ fn count(bytes: i64) {
     });
     if counted.is_err() {
         PROCESS.fetch_add(bytes, Ordering::Relaxed);
+    }
+}
+
+/// Counts a place of the own slabs, unless the program counts no other memory.
+#[inline]
+fn count_place(bytes: i64) {
+    if *IS_COUNTING {
+        count(bytes);
     }
 }
 

@@ -9,12 +9,12 @@
 //! - A group exists exactly if it has a key; `keys` counts are exact. So a database without keys costs nothing,
 //!   and every walk over slots skips what is empty in steps of 64.
 
-use base::allocation::size_class;
 use base::{Grouping, Slot, SlotSet};
 
 use crate::Rng;
 use crate::defrag::Mover;
 use crate::dict::{Entry, Table, hash_of, prefetch_line};
+use crate::memory::heap;
 use crate::pick::extrapolate;
 
 const GROUP_SLOTS: usize = 64;
@@ -48,8 +48,10 @@ impl Place {
 #[derive(Debug, Default)]
 pub(crate) struct Slots {
     /// Empty, or [`GROUPS`] long.
-    groups: Vec<Option<Box<Group>>>,
+    groups: Vec<Option<Group>>,
     keys: usize,
+    /// Running sum of the groups and their buckets.
+    group_bytes: usize,
     /// Keys that a new table is made for, while many are expected.
     share: usize,
     /// Tables that a snapshot has detached keep the grouping by which they were filled.
@@ -59,8 +61,11 @@ pub(crate) struct Slots {
 #[derive(Debug)]
 struct Group {
     keys: usize,
-    tables: [Table<Entry>; GROUP_SLOTS],
+    tables: Box<Tables>,
 }
+
+/// Exactly a size class of jemalloc, and no head lies in two cache lines.
+type Tables = [Table<Entry>; GROUP_SLOTS];
 
 impl Group {
     /// The tables whose bits are set in `word`.
@@ -146,13 +151,16 @@ impl Slots {
             self.groups.resize_with(GROUPS, || None);
         }
         let group = self.groups[place.slot.index() / GROUP_SLOTS].get_or_insert_with(|| {
-            Box::new(Group { keys: 0, tables: std::array::from_fn(|_| Table::new()) })
+            self.group_bytes += size_of::<Tables>();
+            Group { keys: 0, tables: Box::new(std::array::from_fn(|_| Table::new())) }
         });
         let table = &mut group.tables[place.slot.index() % GROUP_SLOTS];
+        self.group_bytes -= table.bytes();
         if self.share > 0 && table.is_empty() {
             *table = Table::fitting(self.share);
         }
         table.insert_new(place.hash, entry);
+        self.group_bytes += table.bytes();
         group.keys += 1;
         self.keys += 1;
     }
@@ -160,17 +168,21 @@ impl Slots {
     pub(crate) fn remove(&mut self, place: Place, key: &[u8]) -> Option<Entry> {
         let group = self.groups.get_mut(place.slot.index() / GROUP_SLOTS)?;
         let inside = group.as_mut()?;
-        let entry = inside.tables[place.slot.index() % GROUP_SLOTS].remove(place.hash, key)?;
+        let table = &mut inside.tables[place.slot.index() % GROUP_SLOTS];
+        let before = table.bytes();
+        let entry = table.remove(place.hash, key)?;
+        self.group_bytes = self.group_bytes - before + table.bytes();
         inside.keys -= 1;
         if inside.keys == 0 {
             *group = None;
+            self.group_bytes -= size_of::<Tables>();
         }
         self.keys -= 1;
         Some(entry)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Entry> {
-        let tables = self.groups.iter().flatten().flat_map(|group| &group.tables);
+        let tables = self.groups.iter().flatten().flat_map(|group| &*group.tables);
         tables.filter(|table| !table.is_empty()).flat_map(Table::iter)
     }
 
@@ -194,9 +206,13 @@ impl Slots {
         self.next_cursor(slot, next)
     }
 
-    /// As [`scan`](Self::scan), for visitors that change flags of the entries.
-    pub(crate) fn scan_mut(&mut self, cursor: u64, visit: impl FnMut(&mut Entry)) -> u64 {
-        let Some((slot, position)) = self.resume(cursor) else { return 0 };
+    /// As [`scan`](Self::scan), from the result of [`resume_in`](Self::resume_in), for visitors that change flags of the entries.
+    pub(crate) fn scan_mut(
+        &mut self,
+        slot: Slot,
+        position: u64,
+        visit: impl FnMut(&mut Entry),
+    ) -> u64 {
         let next = self.table_mut(slot).map_or(0, |table| table.scan_mut(position, visit));
         self.next_cursor(slot, next)
     }
@@ -215,18 +231,20 @@ impl Slots {
 
     /// As [`scan`](Self::scan), in these slots only.
     pub(crate) fn scan_in(&self, slots: &SlotSet, cursor: u64, visit: impl FnMut(&Entry)) -> u64 {
-        let mut cursor = cursor;
-        while let Some((slot, position)) = self.resume(cursor) {
+        let Some((slot, position)) = self.resume_in(slots, cursor) else { return 0 };
+        let next = self.table(slot).map_or(0, |table| table.scan(position, visit));
+        self.next_cursor(slot, next)
+    }
+
+    /// As [`resume`](Self::resume), in these slots only.
+    pub(crate) fn resume_in(&self, slots: &SlotSet, mut cursor: u64) -> Option<(Slot, u64)> {
+        loop {
+            let (slot, position) = self.resume(cursor)?;
             if slots.contains(slot) {
-                let next = self.table(slot).map_or(0, |table| table.scan(position, visit));
-                return self.next_cursor(slot, next);
+                return Some((slot, position));
             }
-            cursor = self.next_cursor(slot, 0);
-            if cursor == 0 {
-                break;
-            }
+            cursor = slots.first_member(slot)?.cursor();
         }
-        0
     }
 
     /// As [`scan`](Self::scan), up to where slot `end` begins.
@@ -258,7 +276,7 @@ impl Slots {
     fn groups_in(&self, slots: Option<&SlotSet>) -> impl Iterator<Item = (u64, &Group)> {
         self.groups.iter().enumerate().filter_map(move |(index, group)| {
             let word = slots.map_or(u64::MAX, |slots| slots.word(index));
-            group.as_deref().filter(|_| word != 0).map(|group| (word, group))
+            group.as_ref().filter(|_| word != 0).map(|group| (word, group))
         })
     }
 
@@ -327,8 +345,10 @@ impl Slots {
     /// Moves buckets of the tables of one group that are being resized; `group` counts round.
     pub(crate) fn step_group(&mut self, group: usize, buckets: u32) {
         if let Some(Some(group)) = self.groups.get_mut(group % GROUPS) {
-            for table in &mut group.tables {
+            for table in group.tables.iter_mut().filter(|table| table.is_moving()) {
+                self.group_bytes -= table.bytes();
                 table.step(buckets);
+                self.group_bytes += table.bytes();
             }
         }
     }
@@ -336,22 +356,39 @@ impl Slots {
     /// Memory of the entries with what they own, judged by a few of them (bytes). If one of these is large, it is too high by any
     /// factor: see [`plausible`](crate::memory::plausible).
     pub(crate) fn estimated_bytes(&self) -> usize {
-        let sizes = self.iter().map(|entry| size_class(entry.heap_bytes(ELEMENTS_SAMPLED)));
+        let sizes = self.iter().map(|entry| heap::rounded(entry.heap_bytes(ELEMENTS_SAMPLED)));
         extrapolate(sizes, self.keys, ENTRIES_SAMPLED)
     }
 
     /// Bytes of the tables; those of the entries are not in it.
     pub(crate) fn bytes(&self) -> usize {
-        let groups = self.groups.iter().flatten();
-        self.groups.capacity() * size_of::<Option<Box<Group>>>()
-            + groups
-                .map(|group| {
-                    size_of::<Group>() + group.tables.iter().map(Table::bytes).sum::<usize>()
-                })
-                .sum::<usize>()
+        self.groups.capacity() * size_of::<Option<Group>>() + self.group_bytes
     }
 }
 
 fn slot_at(index: usize) -> Option<Slot> {
     u16::try_from(index).ok().and_then(Slot::new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Body;
+
+    #[test]
+    fn the_running_sum_equals_the_bytes_of_the_tables() {
+        let mut slots = Slots::default();
+        for number in (0..6_000).chain(0..6_000) {
+            let key = format!("{{{}}}{number}", number % 3).into_bytes();
+            let place = Place::of(&key);
+            if slots.remove(place, &key).is_none() {
+                slots.insert_new(place, Entry::new(&key, None, Body::Int(0)));
+            }
+            slots.step_group(place.slot.index() / GROUP_SLOTS, 1);
+            let groups = || slots.groups.iter().flatten();
+            let tables: usize = groups().flat_map(|group| &*group.tables).map(Table::bytes).sum();
+            assert_eq!(slots.group_bytes, tables + groups().count() * size_of::<Tables>());
+        }
+        assert_eq!(slots.group_bytes, 0);
+    }
 }

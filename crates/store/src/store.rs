@@ -3,7 +3,8 @@
 //! Reading goes through [`Store::db`] or [`Store::touch`], changing only through [`Store::apply`]
 //! (a command, a replica and log replay alike) and [`Store::load`] (a snapshot file).
 
-use base::{Grouping, UnixMs};
+use base::buffer::Shared;
+use base::{Grouping, SlotSet, UnixMs};
 use wire::effect::Effect;
 
 use crate::access::Access;
@@ -14,6 +15,7 @@ use crate::environment::Environment;
 use crate::graveyard::Graveyard;
 use crate::libraries::Libraries;
 use crate::load::Batch;
+use crate::memory::heap;
 use crate::rng::Rng;
 use crate::slots::Place;
 use crate::snapshot::{Capture, Progress, SnapshotMemory, SnapshotRunning, SnapshotSink, Walk};
@@ -22,6 +24,8 @@ use crate::value::Body;
 
 /// Databases unless the setting says otherwise.
 pub const DATABASES_DEFAULT: u16 = 16;
+/// Calls of [`Store::step`] after which the thread returns its cached places, so that their slabs can run empty.
+const STEPS_PER_FLUSH: usize = 16;
 
 /// All databases of a shard.
 #[derive(Debug)]
@@ -48,6 +52,7 @@ impl Store {
             capture: Capture::default(),
             graveyard,
             rng,
+            offered: None,
         };
         let libraries = Libraries::default();
         let mut store =
@@ -177,6 +182,13 @@ impl Store {
         crate::apply::apply(self, db, effect)
     }
 
+    /// Offers a buffer to the next effects, in place of the last offer. An effect that sets a long string
+    /// [adopts](Shared::adopt) its part of the buffer instead of copying it.
+    #[inline]
+    pub fn offer(&mut self, buffer: Option<Shared>) {
+        self.env.offered = buffer;
+    }
+
     /// Stores a value from a snapshot file, replacing the key if it is there. `clock` is from
     /// [`Access::idle_clock`] or [`Access::lfu_clock`]. Panics when there is no such database.
     pub fn load(
@@ -199,7 +211,7 @@ impl Store {
 
     /// Says that about so many keys of a database are going to be loaded, so that its tables need not grow step by step.
     /// What it costs: a table is made for its share as soon as it gets a key, so no more than the tables of so many keys
-    /// take (14 bytes a key).
+    /// take (12 bytes a key).
     pub fn expect(&mut self, db: u16, keys: usize) {
         self.dbs[usize::from(db)].expect(keys);
     }
@@ -213,6 +225,9 @@ impl Store {
     /// slots of each database and moves up to `buckets` buckets of each.
     pub fn step(&mut self, buckets: u32) {
         self.step_group = self.step_group.wrapping_add(1);
+        if self.step_group.is_multiple_of(STEPS_PER_FLUSH) {
+            heap::flush_cache();
+        }
         for db in &mut self.dbs {
             db.step_group(self.step_group, buckets);
         }
@@ -224,7 +239,16 @@ impl Store {
     /// Begins an image of this very moment, to be delivered to `sink` by [`walk`](Self::walk) and by
     /// changes.
     pub fn begin_snapshot(&mut self, sink: Box<dyn SnapshotSink>) -> Result<(), SnapshotRunning> {
-        self.env.capture.begin(sink)?;
+        self.begin_snapshot_of(SlotSet::all(), sink)
+    }
+
+    /// As [`begin_snapshot`](Self::begin_snapshot), of these slots only. Keys of other slots cost nothing.
+    pub fn begin_snapshot_of(
+        &mut self,
+        slots: SlotSet,
+        sink: Box<dyn SnapshotSink>,
+    ) -> Result<(), SnapshotRunning> {
+        self.env.capture.begin(slots, sink)?;
         for (number, db) in (0..).zip(&mut self.dbs) {
             db.image = number;
         }

@@ -1,5 +1,8 @@
 //! The value of a key: borrowed for reading ([`Value`]), owned for storing ([`Body`]).
 
+use base::buffer::{Buffer, SHARED_BYTES_MIN, Shared};
+use wire::thin::ThinBytes;
+
 use crate::graveyard::{FREE_BYTES_MAX, FREE_EFFORT_MAX};
 use crate::{Hash, List, Set, Stream, Zset};
 
@@ -128,7 +131,7 @@ impl Value<'_> {
     pub(crate) fn to_body(self) -> Body<'static> {
         match self {
             Value::String(StringRef::Int(number)) => Body::Int(number),
-            Value::String(StringRef::Bytes { bytes, .. }) => Body::Large(Box::new(bytes.to_vec())),
+            Value::String(StringRef::Bytes { bytes, .. }) => Body::large(bytes.to_vec()),
             Value::List(list) => Body::List(list.clone()),
             Value::Hash(hash) => Body::Hash(hash.clone()),
             Value::Set(set) => Body::Set(set.clone()),
@@ -144,8 +147,8 @@ pub enum Body<'a> {
     Int(i64),
     /// At most [`INLINE_BYTES_MAX`] bytes, copied into the entry.
     Inline(&'a [u8]),
-    /// A string with its own, growable allocation.
-    Large(Box<Vec<u8>>),
+    /// A string with its own, growable allocation. The log and replies may share it; an edit then makes a copy.
+    Large(Box<Buffer>),
     List(List),
     Hash(Hash),
     Set(Set),
@@ -159,8 +162,18 @@ impl<'a> Body<'a> {
         match base::number::parse_i64(bytes) {
             Some(number) => Body::Int(number),
             None if bytes.len() <= INLINE_BYTES_MAX => Body::Inline(bytes),
-            None => Body::Large(Box::new(bytes.to_vec())),
+            None => Body::large(bytes.to_vec()),
         }
+    }
+
+    /// A string that keeps this allocation. Replies can share a long string.
+    pub fn large(bytes: Vec<u8>) -> Body<'static> {
+        let is_long = bytes.len() >= SHARED_BYTES_MIN;
+        Body::Large(Box::new(if is_long {
+            Buffer::Shared(Shared::new(bytes))
+        } else {
+            bytes.into()
+        }))
     }
 
     pub fn value(&self) -> Value<'_> {
@@ -183,20 +196,33 @@ impl<'a> Body<'a> {
         }
         let mut bytes = std::mem::take(bytes);
         bytes.shrink_to_fit();
-        Body::Large(Box::new(bytes))
+        Body::large(bytes)
     }
 
     /// The same value without what it borrows.
     pub fn into_owned(self) -> Body<'static> {
         match self {
             Body::Int(number) => Body::Int(number),
-            Body::Inline(bytes) => Body::Large(Box::new(bytes.to_vec())),
+            Body::Inline(bytes) => Body::large(bytes.to_vec()),
             Body::Large(bytes) => Body::Large(bytes),
             Body::List(list) => Body::List(list),
             Body::Hash(hash) => Body::Hash(hash),
             Body::Set(set) => Body::Set(set),
             Body::Zset(zset) => Body::Zset(zset),
             Body::Stream(stream) => Body::Stream(stream),
+        }
+    }
+
+    /// The memory of a compact collection that an entry may keep inline. Lists are left out: nearly every write changes their length.
+    #[inline]
+    pub(crate) fn storage(&mut self) -> Option<&mut ThinBytes> {
+        match self {
+            Body::Hash(hash) => hash.storage(),
+            Body::Set(set) => set.storage(),
+            Body::Zset(zset) => zset.storage(),
+            Body::Int(_) | Body::Inline(_) | Body::Large(_) | Body::List(_) | Body::Stream(_) => {
+                None
+            }
         }
     }
 

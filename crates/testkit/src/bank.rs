@@ -19,7 +19,7 @@ const DECLARED: &str =
 const UNDECLARED: &str =
     "redis.call('decrby',KEYS[1],ARGV[2]);return(redis.call('incrby',ARGV[1],ARGV[2]))";
 /// Replaces equal copies of a large value, and returns the number of copies that differed.
-/// Between the copies the script computes, while it has an account locked.
+/// The script runs a busy loop after each copy, and so holds the lock of an account for a long time.
 const STATEMENTS: &str = "redis.call('incrby', KEYS[1], 0) \
     local first, differing = redis.call('get', KEYS[2]), 0 \
     for at = 2, #KEYS do \

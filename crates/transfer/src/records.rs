@@ -26,13 +26,12 @@ const VISITED_BYTES: usize = 1 << 20;
 /// Read at once from a file.
 const READ_BYTES: u64 = 256 << 10;
 
-/// Compresses records on their way into a file.
+/// Compresses records on their way into a file. The SHA-256 of the file covers the whole content.
 pub(crate) fn compressor<W: Write>(out: W) -> FrameEncoder<W> {
     let frame = FrameInfo::new()
         .block_size(BlockSize::Max256KB)
         .block_mode(BlockMode::Linked)
-        .block_checksums(true)
-        .content_checksum(true);
+        .block_checksums(true);
     FrameEncoder::with_frame_info(frame, out)
 }
 

@@ -2,8 +2,8 @@
 
 use std::io::{self, Read, Write};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 /// By which a file is known.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -16,18 +16,18 @@ pub(crate) struct Sum {
 /// A reader or writer that sums up what passes.
 pub(crate) struct Summed<T> {
     inner: T,
-    hash: Sha256,
+    hash: Context,
     bytes: u64,
 }
 
 impl<T> Summed<T> {
     pub(crate) fn new(inner: T) -> Summed<T> {
-        Summed { inner, hash: Sha256::new(), bytes: 0 }
+        Summed { inner, hash: Context::new(&SHA256), bytes: 0 }
     }
 
     /// That of what has passed so far.
     pub(crate) fn sum(&self) -> Sum {
-        let sha256 = base::hex::encode(&self.hash.clone().finalize());
+        let sha256 = base::hex::encode(self.hash.clone().finish().as_ref());
         Sum { bytes: self.bytes, sha256 }
     }
 

@@ -14,6 +14,8 @@
 //!     8 snapshot end    epoch u64 | opid u64 | bytes u64 | crc u64
 //!     9 ask             epoch u64 | tick u64 | ttl ms u64    17 promise  tick u64
 //!    10 pace            delay ms u64
+//!    11 bare records    as 1, but crc covers kind and len: each record has its own checksum
+//!    12 padding         zeros
 //!     (4 and 5 were heads and ends of snapshots that could not be resumed)
 //! ```
 //!
@@ -41,6 +43,8 @@ mod kind {
     pub(super) const SNAPSHOT_END: u8 = 8;
     pub(super) const ASK: u8 = 9;
     pub(super) const PACE: u8 = 10;
+    pub(super) const BARE_RECORDS: u8 = 11;
+    pub(super) const PADDING: u8 = 12;
     pub(super) const ACK: u8 = 16;
     pub(super) const PROMISE: u8 = 17;
     pub(super) const CLOSE: u8 = 32;
@@ -60,7 +64,7 @@ pub struct Ack {
 /// One frame, borrowed from the link's buffer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Frame<'a> {
-    /// Raw bytes of one or more whole records, OpIDs consecutive.
+    /// Raw bytes of one or more whole records, OpIDs consecutive. The receiver must check each record.
     Records(&'a [u8]),
     /// The master lives, and its log reaches up to `newest`.
     Heartbeat {
@@ -100,6 +104,8 @@ pub enum Frame<'a> {
     Pace {
         delay_ms: u64,
     },
+    /// This many bytes without meaning. They end the pause of a replica that waits for more bytes.
+    Padding(usize),
     Ack(Ack),
     /// What was asked for at `at` is promised.
     Promise {
@@ -162,6 +168,10 @@ impl<'a> Frame<'a> {
                 put(out, [*delay_ms]);
                 kind::PACE
             }
+            Frame::Padding(bytes) => {
+                out.resize(out.len() + bytes, 0);
+                kind::PADDING
+            }
             Frame::Promise { at } => {
                 put(out, [at.0]);
                 kind::PROMISE
@@ -206,6 +216,16 @@ pub fn records_header(records: &[u8]) -> [u8; HEADER_BYTES] {
     header(kind::RECORDS, records)
 }
 
+/// As [`records_header`], without a second checksum over the records. For a replica that has asked for this kind.
+pub fn bare_records_header(records: &[u8]) -> [u8; HEADER_BYTES] {
+    header(kind::BARE_RECORDS, records)
+}
+
+/// The length that the frame at the front of `input` announces, with its header.
+pub fn length(input: &[u8]) -> Option<usize> {
+    Some(HEADER_BYTES + u32::from_le_bytes(*input.first_chunk()?) as usize)
+}
+
 /// Header of a snapshot chunk frame, for the same use.
 pub fn snapshot_chunk_header(chunk: &[u8]) -> [u8; HEADER_BYTES] {
     header(kind::SNAPSHOT_CHUNK, chunk)
@@ -220,13 +240,16 @@ fn header(kind: u8, payload: &[u8]) -> [u8; HEADER_BYTES] {
 }
 
 fn checksum(kind: u8, payload: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&[kind]), payload)
+    let length = (payload.len() as u32).to_le_bytes();
+    let covered = if kind == kind::BARE_RECORDS { &length } else { payload };
+    crc32c::crc32c_append(crc32c::crc32c(&[kind]), covered)
 }
 
 fn decode_payload(kind: u8, payload: &[u8]) -> Result<Frame<'_>, FrameError> {
     let malformed = FrameError::Malformed(kind);
     Ok(match kind {
-        kind::RECORDS => Frame::Records(payload),
+        kind::RECORDS | kind::BARE_RECORDS => Frame::Records(payload),
+        kind::PADDING if payload.iter().all(|byte| *byte == 0) => Frame::Padding(payload.len()),
         kind::HEARTBEAT => {
             let [epoch, opid, at] = take(payload).ok_or(malformed)?;
             Frame::Heartbeat { newest: Position { epoch: Epoch(epoch), opid }, at: UnixMs(at) }
@@ -265,7 +288,7 @@ fn decode_payload(kind: u8, payload: &[u8]) -> Result<Frame<'_>, FrameError> {
         kind::CLOSE if payload.len() <= REASON_BYTES_MAX => {
             Frame::Close { reason: str::from_utf8(payload).map_err(|_| malformed)? }
         }
-        kind::CLOSE => return Err(malformed),
+        kind::CLOSE | kind::PADDING => return Err(malformed),
         unknown => return Err(FrameError::UnknownKind(unknown)),
     })
 }
@@ -304,6 +327,7 @@ mod tests {
             Frame::Ask { epoch: Epoch(3), at: Tick(7), ttl_ms: 3000 },
             Frame::Ack(Ack { applied: 3, written: 2, fsynced: 1 }),
             Frame::Pace { delay_ms: 5 },
+            Frame::Padding(3),
             Frame::Promise { at: Tick(7) },
             Frame::Close { reason: "node-2 is the master now" },
         ]
@@ -332,6 +356,8 @@ mod tests {
         let mut whole = Vec::new();
         Frame::Records(b"abc").encode(&mut whole);
         assert_eq!([records_header(b"abc").as_slice(), b"abc"].concat(), whole);
+        let bare = [bare_records_header(b"abc").as_slice(), b"abc"].concat();
+        assert_eq!((Frame::decode(&bare), length(&bare)), (Frame::decode(&whole), Some(12)));
         whole.clear();
         Frame::SnapshotChunk(b"abc").encode(&mut whole);
         assert_eq!([snapshot_chunk_header(b"abc").as_slice(), b"abc"].concat(), whole);

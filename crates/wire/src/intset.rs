@@ -45,6 +45,12 @@ impl Intset {
         &self.bytes
     }
 
+    /// The memory, for an owner that moves it. The bytes must stay as they are.
+    #[inline]
+    pub fn storage(&mut self) -> &mut ThinBytes {
+        &mut self.bytes
+    }
+
     /// Bytes that the allocation holds.
     pub fn memory_bytes(&self) -> usize {
         self.bytes.heap_bytes()

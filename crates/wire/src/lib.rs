@@ -14,6 +14,6 @@ pub mod record;
 pub mod resp;
 pub mod shebang;
 pub mod stream;
-mod thin;
+pub mod thin;
 pub mod varint;
 pub mod vector;

@@ -10,12 +10,15 @@
 //! A `Vec<u8>` is 24 bytes; millions of small collections would pay for them, and for another allocation
 //! to put them in. This is 8 bytes, which fit into the entry of the key.
 //!
+//! An entry can also lend a part of its own allocation to short bytes. They leave that room when their length changes.
+//!
 //! Invariants
+//! - An own allocation is aligned to [`OWN_ALIGNMENT`], and a lent room is not.
 //! - The allocation has the layout that [`layout`] gives for the length: so there is no capacity to be
 //!   remembered, and what the size class has to spare is used before anything moves.
 //! - So many bytes as the total says are initialised. Nobody outside this file can write the total.
 //!
-//! This module is one of the few with `unsafe`; it offers only safe functions.
+//! This module is one of the few with `unsafe`.
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::marker::PhantomData;
@@ -26,8 +29,12 @@ use base::allocation::size_class;
 
 const HEADER_BYTES: usize = size_of::<u32>();
 
+/// The address of a lent room must not be a multiple of this.
+pub const OWN_ALIGNMENT: usize = 4;
+
 /// Owned bytes that grow and shrink, below 4 GiB.
-pub(crate) struct ThinBytes {
+#[repr(C, packed)]
+pub struct ThinBytes {
     memory: NonNull<u32>,
     owns: PhantomData<[u8]>,
 }
@@ -39,7 +46,7 @@ unsafe impl Sync for ThinBytes {}
 
 /// Of the allocation for so many bytes.
 fn layout(length: usize) -> Layout {
-    Layout::from_size_align(size_class(HEADER_BYTES + length), align_of::<u32>())
+    Layout::from_size_align(size_class(HEADER_BYTES + length), OWN_ALIGNMENT)
         .expect("4 GiB fit an isize")
 }
 
@@ -52,7 +59,13 @@ fn total(length: usize) -> u32 {
 impl ThinBytes {
     /// A copy of `bytes`.
     pub(crate) fn new(bytes: &[u8]) -> ThinBytes {
-        let (total, layout) = (total(bytes.len()), layout(bytes.len()));
+        ThinBytes::resized(bytes, bytes.len())
+    }
+
+    /// A copy of `bytes`, cut off or filled with zeros.
+    #[inline]
+    fn resized(bytes: &[u8], length: usize) -> ThinBytes {
+        let (total, layout, copied) = (total(length), layout(length), length.min(bytes.len()));
         // SAFETY: the layout has at least the header's size.
         let memory = unsafe { alloc(layout) }.cast::<u32>();
         let memory = NonNull::new(memory).unwrap_or_else(|| handle_alloc_error(layout));
@@ -60,15 +73,33 @@ impl ThinBytes {
         unsafe {
             memory.write(total);
             let to = memory.add(1).cast::<u8>();
-            to.copy_from_nonoverlapping(NonNull::from(bytes).cast(), bytes.len());
+            to.copy_from_nonoverlapping(NonNull::from(bytes).cast(), copied);
+            to.add(copied).write_bytes(0, length - copied);
         }
         ThinBytes { memory, owns: PhantomData }
+    }
+
+    /// Moves the total and the bytes into a lent room. When they leave the room or are dropped, the total there becomes 0.
+    ///
+    /// # Safety
+    /// The room is as long as [`with_total`](Self::with_total). It stays valid, and nothing else writes to it, until its total is 0.
+    #[inline]
+    pub unsafe fn move_to(&mut self, room: NonNull<u8>) {
+        assert!(!room.addr().get().is_multiple_of(OWN_ALIGNMENT), "the address marks a lent room");
+        // SAFETY: the caller vouches for the room, which is other memory.
+        unsafe { room.copy_from_nonoverlapping(self.memory.cast(), self.with_total().len()) };
+        *self = ThinBytes { memory: room.cast(), owns: PhantomData };
+    }
+
+    #[inline]
+    fn is_in_lent_room(&self) -> bool {
+        !self.memory.addr().get().is_multiple_of(OWN_ALIGNMENT)
     }
 
     #[inline]
     fn length(&self) -> usize {
         // SAFETY: the allocation starts with the total, which is at least its own size.
-        unsafe { u32::from_le(self.memory.read()) as usize - HEADER_BYTES }
+        unsafe { u32::from_le(self.memory.read_unaligned()) as usize - HEADER_BYTES }
     }
 
     #[inline]
@@ -80,6 +111,12 @@ impl ThinBytes {
     /// Cuts the end off, or puts zeros there.
     pub(crate) fn resize(&mut self, length: usize) {
         let old = self.length();
+        if self.is_in_lent_room() {
+            if length != old {
+                *self = ThinBytes::resized(self, length);
+            }
+            return;
+        }
         let (total, from, to) = (total(length), layout(old), layout(length));
         if from != to {
             // SAFETY: allocated with the layout `from`; the new size is not 0.
@@ -106,7 +143,7 @@ impl ThinBytes {
 
     /// The total and the bytes.
     #[inline]
-    pub(crate) fn with_total(&self) -> &[u8] {
+    pub fn with_total(&self) -> &[u8] {
         // SAFETY: the total and so many bytes behind it are initialised, borrowed as long as `self`.
         unsafe {
             let first = self.memory.cast::<u8>().as_ptr();
@@ -114,9 +151,9 @@ impl ThinBytes {
         }
     }
 
-    /// Bytes of the allocation.
+    /// Bytes of the own allocation.
     pub(crate) fn heap_bytes(&self) -> usize {
-        layout(self.length()).size()
+        if self.is_in_lent_room() { 0 } else { layout(self.length()).size() }
     }
 }
 
@@ -140,6 +177,10 @@ impl DerefMut for ThinBytes {
 
 impl Drop for ThinBytes {
     fn drop(&mut self) {
+        if self.is_in_lent_room() {
+            // SAFETY: the room is valid until this write.
+            return unsafe { self.memory.write_unaligned(0) };
+        }
         // SAFETY: allocated with the layout of this very length.
         unsafe { dealloc(self.memory.as_ptr().cast(), layout(self.length())) }
     }

@@ -39,7 +39,8 @@ pub(super) fn table(bin: &Path, peers: &[PathBuf], scratch: &Path, keys: u64) ->
     for (at, (kind, share)) in KINDS.into_iter().enumerate() {
         let count = (keys / share).max(1);
         let measure = |program, name: &str| {
-            measure(program, &scratch.join(format!("types-{at}-{name}")), kind, count)
+            let fill = |port| send(port, count, |number, out| add(kind, number, out));
+            measure(program, &scratch.join(format!("types-{at}-{name}")), count, fill)
         };
         let (mut cells, mut best) = (Vec::new(), f64::INFINITY);
         for (number, peer) in peers.iter().enumerate() {
@@ -54,11 +55,16 @@ pub(super) fn table(bin: &Path, peers: &[PathBuf], scratch: &Path, keys: u64) ->
     Ok(())
 }
 
-/// Bytes that the server counts, and that are resident, for each of `count`.
-fn measure(program: Program<'_>, folder: &Path, kind: &str, count: u64) -> Result<(f64, f64)> {
+/// Bytes that the server counts, and that are resident, for each of `count`. `fill` gets the port.
+pub(super) fn measure(
+    program: Program<'_>,
+    folder: &Path,
+    count: u64,
+    fill: impl FnOnce(u16) -> Result<()>,
+) -> Result<(f64, f64)> {
     let server = start_on("0", program, folder, &["--appendonly", "no"].map(str::to_owned))?;
     let before = Memory::of(&server)?;
-    send(&server, count, |number, out| add(kind, number, out))?;
+    fill(server.port)?;
     let after = Memory::of(&server)?;
     let each = |before: u64, after: u64| after.saturating_sub(before) as f64 / count as f64;
     Ok((each(before.used, after.used), each(before.resident, after.resident)))

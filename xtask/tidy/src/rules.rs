@@ -175,6 +175,7 @@ const UNSAFE_FILES: &[&str] = &[
     "crates/wire/src/thin",
     "crates/wire/src/vector/",
     "crates/net/src/filter",
+    "crates/net/src/gather",
     "crates/net/src/urgency",
     "crates/net/src/uring",
     "crates/lua/src/ffi",

@@ -13,7 +13,6 @@ mod machine;
 mod process;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -43,7 +42,7 @@ type Values = BTreeMap<String, u64>;
 #[derive(Debug, Default)]
 pub(crate) struct Board {
     /// Grows when figures are wanted again.
-    round: AtomicU64,
+    round: watch::Sender<u64>,
     /// The newest answer of each process, by its name. One that is busy for long has done nothing else since.
     told: Mutex<BTreeMap<String, (ProcessId, Values)>>,
 }
@@ -72,9 +71,21 @@ impl Asker {
         Asker { board: Arc::clone(board), name, process, asked: 0, answers: true }
     }
 
+    /// Completes when [`tend`](Self::tend) has a question to ask.
+    pub(crate) async fn due(&self) {
+        // The sender lives as long as `self`.
+        drop(
+            self.board
+                .round
+                .subscribe()
+                .wait_for(|round| self.answers && *round != self.asked)
+                .await,
+        );
+    }
+
     /// Asks if it is time to.
     pub(crate) async fn tend(&mut self, link: &mut Link) -> Result<(), LinkError> {
-        let round = self.board.round.load(Ordering::Relaxed);
+        let round = *self.board.round.borrow();
         if round == self.asked || !self.answers {
             return Ok(());
         }
@@ -107,7 +118,7 @@ pub(crate) async fn keep(host: Arc<Host>, start: u64, running: watch::Receiver<O
     let mut tick = every(EVERY);
     loop {
         tick.tick().await;
-        reporter.host.board.round.fetch_add(1, Ordering::Relaxed);
+        reporter.host.board.round.send_modify(|round| *round += 1);
         sleep(ANSWERS).await;
         let running = running.borrow().clone();
         if let Some(running) = running {

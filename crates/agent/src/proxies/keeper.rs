@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::{AccessRules, ProcessId, ProxyOrder, ProxyReport, ProxyState};
 use base::clock::awake;
 use base::routes::Routes;
-use base::{Awake, ProxyId};
+use base::{Awake, ProxyId, Tick};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -40,6 +40,8 @@ pub(super) struct Instruction {
     /// The proxies of this host that may take the clients of a removed proxy.
     pub successors: Vec<ProxyId>,
     pub loss: Loss,
+    /// On an idle host: when the config servers last answered. Each answer causes a look.
+    pub idle_round: Option<Tick>,
     /// An upgrade ends this process, so that the next process gets the program of this agent.
     pub restart: Option<ProcessId>,
 }
@@ -84,8 +86,9 @@ impl Keeper {
             let instruction = self.instructions.borrow_and_update().clone();
             self.act(&instruction, awake());
             self.publish();
+            let is_idle = instruction.idle_round.is_some();
             tokio::select! {
-                _ = next_event(&mut self.life, &mut self.courier, &mut cycle) => {}
+                _ = next_event(&mut self.life, &mut self.courier, &mut cycle, is_idle) => {}
                 changed = self.instructions.changed() => {
                     if changed.is_err() {
                         return;
@@ -148,8 +151,8 @@ impl Keeper {
             Some(_) if has_successor(instruction, &self.host.name) => Ending::Drain,
             Some(_) => Ending::Shutdown,
         };
-        let Instruction { order, routes, access, successors, .. } = instruction.clone();
-        self.courier.instruct(Assignment { order, routes, access, ending, successors });
+        let Instruction { order, routes, access, successors, idle_round, .. } = instruction.clone();
+        self.courier.instruct(Assignment { order, routes, access, ending, successors, idle_round });
         if !self.courier.is_sent()
             && let Some(process) = self.life.process()
         {

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use api::{HostOrders, ProcessState, ProxyOrder, ProxyReport};
-use base::ProxyId;
 use base::routes::Routes;
+use base::{ProxyId, Tick};
 use keeper::Instruction;
 pub(crate) use keeper::Known;
 use tokio::sync::watch;
@@ -103,6 +103,7 @@ impl Proxies {
         (routes, access): (&BTreeMap<String, Arc<Routes>>, &Rules),
         draining: bool,
         loss: Loss,
+        idle_round: Option<Tick>,
     ) {
         let ordered: &[ProxyOrder] = orders.map_or(&[], |orders| orders.proxies.as_slice());
         for order in ordered {
@@ -126,6 +127,7 @@ impl Proxies {
                 draining,
                 is_routed: kept.is_routed,
                 loss,
+                idle_round,
                 restart: orders.and_then(|orders| orders.program.as_ref()?.restart),
             };
             tell(&kept.handle.instruction, instruction);

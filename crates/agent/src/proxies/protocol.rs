@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use api::{AccessRules, ProxyOrder, ProxyState};
-use base::ProxyId;
 use base::routes::Routes;
+use base::{ProxyId, Tick};
 use protocol::Verb;
 use tokio::sync::watch;
 
-use crate::conversation::{LOOK, News, Protocol, within_patience};
+use crate::conversation::{IDLE_DELAY, LOOK, LOOK_OVERDUE, News, Protocol, within_patience};
 use crate::link::{ExpectedProxy, Link, LinkError};
 use crate::metrics::Asker;
 use crate::obey::{in_words, lacks};
@@ -37,6 +37,8 @@ pub(super) struct Assignment {
     /// Who may connect. `None`: that is still to come.
     pub access: Option<Arc<AccessRules>>,
     pub ending: Ending,
+    /// On an idle host: when the config servers last answered. Each answer causes a look.
+    pub idle_round: Option<Tick>,
     /// The proxies that may take the clients in a drain.
     pub successors: Vec<ProxyId>,
 }
@@ -255,8 +257,12 @@ impl Protocol for ProxyProtocol {
             if let Err(error) = self.attend(link, &now, news).await {
                 return error;
             }
+            if now.idle_round.is_some() {
+                tick.reset_after(LOOK_OVERDUE + IDLE_DELAY);
+            }
             tokio::select! {
                 _ = tick.tick() => {}
+                () = self.asker.due(), if now.idle_round.is_some() => {}
                 changed = self.assignment.changed() => {
                     if changed.is_err() {
                         return LinkError::Closed;

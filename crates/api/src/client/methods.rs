@@ -20,9 +20,9 @@ use crate::{
     Health, HostOrders, HostReport, HostStatus, HotKeys, ImportRequest, InstanceSettings,
     InstanceStatus, InstanceSummary, InviteStatus, Invited, JobStatus, JoinAnswer, JoinGlobal,
     JoinRequest, LatestMetrics, LeaveGlobal, Link, MailServer, MetricsReport, MigrationPlan,
-    NewSilence, OpenSession, OperationStatus, Person, PromotePlan, PromoteRegion, RestoreRequest,
-    RestoreShard, SURVEY_MS_MAX, ScalePlan, ScaleRequest, ServerAdded, Settings, SignInWays,
-    Silence, Spec, StartMigration, Status, TokenCreated, TopKeysAnswer, TransferReport,
+    NewSilence, OpenSession, OperationStatus, Person, PromotePlan, PromoteRegion, Renewed,
+    RestoreRequest, RestoreShard, SURVEY_MS_MAX, ScalePlan, ScaleRequest, ServerAdded, Settings,
+    SignInWays, Silence, Spec, StartMigration, Status, TokenCreated, TopKeysAnswer, TransferReport,
     TrustStatus, Undelete, VerifyGlobal, VerifyOrdered,
 };
 
@@ -277,6 +277,16 @@ impl Client {
     ) -> Result<HostOrders, ClientError> {
         let timeouts = Timeouts { answer: timeout, ..Timeouts::DEFAULT };
         self.call_within(SYNC, &[("host", &report.host)], report, timeouts).await
+    }
+
+    /// As [`sync_within`](Self::sync_within), for a report without changes.
+    pub async fn renew_within(
+        &self,
+        report: &HostReport,
+        timeout: Duration,
+    ) -> Result<Renewed, ClientError> {
+        let timeouts = Timeouts { answer: timeout, ..Timeouts::DEFAULT };
+        self.call_within(RENEW, &[("host", &report.host)], &report.renewal(), timeouts).await
     }
 
     /// The health of the cluster, as this one server sees it.

@@ -5,12 +5,14 @@ use trust::Issued;
 
 use super::declaration::{Call, Retry, Untyped, from_agent, from_server};
 use crate::{
-    CertificateRequest, HostOrders, HostReport, JoiningHost, MetricsReport, TopKeysAnswer,
-    TransferReport,
+    CertificateRequest, HostOrders, HostReport, JoiningHost, MetricsReport, Renewal, Renewed,
+    TopKeysAnswer, TransferReport,
 };
 
 pub const SYNC: Call<HostReport, HostOrders> =
     from_agent("/v1/hosts/{host}/sync", "Report in, orders out");
+pub const RENEW: Call<Renewal, Renewed> =
+    from_agent("/v1/hosts/{host}/renewal", "An idle host renews its report and its leases");
 pub const CLAIM_HOST: Call<JoiningHost, ()> = from_agent(
     "/v1/claims",
     "A machine with an empty directory takes the name of a new or lost host",

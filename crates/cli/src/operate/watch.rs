@@ -15,6 +15,8 @@ use crate::out::{Trouble, say, say_error};
 /// How long the config servers may be without a leader before a command stops waiting.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// The pause between the first looks. It grows with the time waited, up to [`LOOK_EVERY`].
+const FIRST_LOOKS: Duration = Duration::from_millis(30);
 /// The least time between two lines of progress.
 const PRINT_EVERY: Duration = Duration::from_secs(2);
 
@@ -45,7 +47,8 @@ async fn follow<T>(
     is_quiet: bool,
     mut look: impl AsyncFnMut() -> Result<Progress<T>, ClientError>,
 ) -> Result<T> {
-    let (mut printed, mut printed_at) = (String::new(), Instant::now());
+    let begun = Instant::now();
+    let (mut printed, mut printed_at) = (String::new(), begun);
     loop {
         let text = match patiently(&mut look).await? {
             Progress::Done(result) => return Ok(result),
@@ -56,7 +59,7 @@ async fn follow<T>(
             say(&text);
             (printed, printed_at) = (text, Instant::now());
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep((begun.elapsed() / 16).clamp(FIRST_LOOKS, LOOK_EVERY)).await;
     }
 }
 

@@ -145,7 +145,7 @@ impl SeenBackups {
     }
 
     /// Whether it is time to look after backups.
-    pub(super) fn is_time(&self, now: Tick) -> bool {
+    pub fn is_time(&self, now: Tick) -> bool {
         let is_now = self.looked_at.is_some_and(|at| now.ms_since(at) < LOOK_MS);
         is_now && self.time > UnixMs(0)
     }

@@ -179,6 +179,7 @@ impl Command {
             Command::ChangeGlobal(_) => Capability::Regions.into(),
             Command::NoteGlobalRemovals { .. } => Capability::GlobalUndo.into(),
             Command::ForgetLostHost { .. } => Capability::HostTakeover.into(),
+            Command::BeginParallelMove { .. } => Capability::ParallelMoves.into(),
             Command::LeaveTimeline { .. } => Capability::NewerArchive.into(),
             Command::ChangeUpgrade(change)
                 if matches!(**change, UpgradeChange::Take(Step::ReplaceProxy { .. })) =>

@@ -14,6 +14,9 @@
 //! members of its in-sync set have everything. The commit is refused when one of the two shards has another master by then, or the
 //! taking one another set.
 //!
+//! Several givers copy into one shard at once, and hand over one after the other, the oldest move first. Only that move brings the
+//! libraries of functions to a new shard. If that move fails, the other moves into the new shard begin again, too.
+//!
 //! What nodes say and do: docs/design/slot-moves.md.
 
 pub(crate) mod balance;
@@ -28,14 +31,15 @@ pub(crate) mod seen;
 mod stall;
 pub(crate) mod state;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use api::MoveState;
+use api::{Capability, MoveState};
 use base::{NodeId, ShardId, Tick};
 pub(crate) use orders::orders;
 pub(crate) use progress::status;
 pub(crate) use stall::concerns;
 
+use crate::instances::fit::{Room, usage_of};
 use crate::observed::Observed;
 use crate::resharding::balance::Transfer;
 use crate::resharding::model::{Leftover, Move, MovePhase, Scaling, SlotChange};
@@ -48,6 +52,8 @@ const RETRY_MS: u64 = 2_000;
 const RETRY_MS_MAX: u64 = 30_000;
 /// For how long a shard without slots tells clients with older routes where these are, ms.
 const FAREWELL_MS: u64 = 3_000;
+/// The most moves into one shard at a time. Each move has a thread and some MiB of buffers there.
+const TAKES_MAX: usize = 16;
 
 /// The next commands for all moves.
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
@@ -59,16 +65,20 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
         let ahead = desired.slots_ahead(instance);
         let moves = moves_of(desired, instance);
         for one in &moves {
-            plan.extend(advance(desired, observed, one, (&ahead, scaling), now));
+            plan.extend(
+                advance(desired, observed, one, (&ahead, scaling), now).map(Command::ChangeSlots),
+            );
         }
         if plan.is_empty() {
             begin(desired, observed, &moves, (&ahead, scaling), now, &mut plan);
         }
-        plan.extend(finish(desired, observed, instance, scaling, now));
+        plan.extend(
+            finish(desired, observed, instance, scaling, now).into_iter().map(Command::ChangeSlots),
+        );
     }
     let leftovers = desired.leftovers.iter();
-    plan.extend(leftovers.filter_map(|(id, left)| end_leftover(desired, observed, *id, left)));
-    plan.into_iter().map(Command::ChangeSlots).chain(given_up).collect()
+    let ended = leftovers.filter_map(|(id, left)| end_leftover(desired, observed, *id, left));
+    plan.into_iter().chain(ended.map(Command::ChangeSlots)).chain(given_up).collect()
 }
 
 /// The next step of a move. `ahead`: how many slots the shards have when all moves are done.
@@ -86,6 +96,11 @@ fn advance(
         [(from, one.from_epoch), (to, one.to_epoch)].iter().find(|(it, epoch)| it.epoch != *epoch)
     {
         return give_up(format!("{} has another master", changed.0.id));
+    }
+    let is_oldest = desired.moves.range(..id).all(|(_, older)| older.to != one.to);
+    let older_has_failed = desired.leftovers.range(..id).any(|(_, left)| left.shard == one.to);
+    if older_has_failed && to.slots.is_empty() {
+        return give_up(format!("an earlier move to {} was given up", to.id));
     }
     let seen = observed.resharding.of(id)?;
     let taken = taken(desired, observed, to, id, now);
@@ -107,7 +122,7 @@ fn advance(
             let is_calm = from.switchover.is_none() && to.switchover.is_none();
             let is_ready = is_led && is_calm && taken.stage == FOLLOWING && seen.is_close();
             let pause_ms = (RETRY_MS * u64::from(seen.vain())).min(RETRY_MS_MAX);
-            (is_ready && is_protected && seen.phase_ms(now) >= pause_ms)
+            (is_ready && is_oldest && is_protected && seen.phase_ms(now) >= pause_ms)
                 .then_some(SlotChange::FenceMove { id, fenced: true })
         }
         MovePhase::Fence { .. } if !is_protected => {
@@ -153,29 +168,65 @@ fn begin(
     moves: &[&Move],
     (ahead, scaling): (&BTreeMap<ShardId, usize>, &Scaling),
     now: Tick,
-    plan: &mut Vec<SlotChange>,
+    plan: &mut Vec<Command>,
 ) {
-    let mut givers: BTreeSet<ShardId> = moves.iter().map(|one| one.from).collect();
-    let mut takers: BTreeSet<ShardId> = moves.iter().map(|one| one.to).collect();
-    for Transfer { from, to, slots } in balance::transfers(ahead, &scaling.parts) {
+    // By giver: the taker and the slots.
+    let mut running: BTreeMap<_, _> =
+        moves.iter().map(|one| (one.from, (one.to, one.slots.clone()))).collect();
+    for Transfer { from, to, slots: count } in balance::transfers(ahead, &scaling.parts) {
         let (Some(giver), Some(taker)) = (desired.shards.get(&from), desired.shards.get(&to))
         else {
             continue;
         };
-        let is_busy = givers.contains(&from) || takers.contains(&to);
-        if is_busy || why_not(desired, observed, giver, taker, now).is_some() {
+        if running.contains_key(&from) || why_not(desired, observed, giver, taker, now).is_some() {
             continue;
         }
-        givers.insert(from);
-        takers.insert(to);
-        plan.push(SlotChange::BeginMove {
-            from,
-            from_epoch: giver.epoch,
-            to,
-            to_epoch: taker.epoch,
-            slots: balance::cut(&giver.slots, &taker.slots, slots),
+        let others = running.iter().filter(|(_, (taker, _))| *taker == to);
+        let parts = others.clone().map(|(giver, (_, slots))| (*giver, slots.len()));
+        let parts = Vec::from_iter(parts.chain([(from, count)]));
+        let is_parallel = parts.len() > 1;
+        if is_parallel && !can_take_at_once(desired, observed, taker, &parts) {
+            continue;
+        }
+        let taken = others.flat_map(|(_, (_, slots))| slots.iter()).chain(taker.slots.iter());
+        let slots = balance::cut(&giver.slots, &taken.collect(), count);
+        running.insert(from, (to, slots.clone()));
+        let (from_epoch, to_epoch) = (giver.epoch, taker.epoch);
+        plan.push(match is_parallel {
+            true => {
+                Command::BeginParallelMove { from: (from, from_epoch), to: (to, to_epoch), slots }
+            }
+            false => Command::ChangeSlots(SlotChange::BeginMove {
+                from,
+                from_epoch,
+                to,
+                to_epoch,
+                slots,
+            }),
         });
     }
+}
+
+/// Whether `taker` can copy from several givers at once. `parts`: each giver with the number of its moving slots.
+///
+/// All parts must fit together with room to grow, because a cache cannot evict keys of slots that it does not serve yet.
+fn can_take_at_once(
+    desired: &State,
+    observed: &Observed,
+    taker: &Shard,
+    parts: &[(ShardId, usize)],
+) -> bool {
+    let usage = |shard: &Shard| usage_of(observed, shard).unwrap_or_default();
+    let incoming = parts.iter().filter_map(|(id, count)| {
+        let giver = desired.shards.get(id)?;
+        Some(usage(giver).part(*count as u64, giver.slots.len() as u64))
+    });
+    let needed = incoming.fold(usage(taker), |sum, part| sum.plus(part)).used_bytes();
+    desired.capabilities.common.has(Capability::ParallelMoves)
+        && parts.len() <= TAKES_MAX
+        && desired
+            .instance_of(taker.id)
+            .is_some_and(|it| needed <= Room::of(desired, it).bytes / 4 * 3)
 }
 
 /// Shards that are not needed any more go, and then all is done.

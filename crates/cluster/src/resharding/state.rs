@@ -12,7 +12,7 @@
 //! Invariants
 //! - A slot belongs to the shard that gives it until the commit, and to the other one from then on.
 //! - A move is between two masterships. When one of them ends nothing of it can be committed any more.
-//! - A shard takes part in one move as giver and in one as taker. While it has leftovers it takes nothing.
+//! - A shard gives in one move at a time. No move into a shard begins while that shard has leftovers.
 //! - A shard is forgotten when it has no slots.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,7 +73,7 @@ impl State {
                 self.set_shards(at, (name, *shards), hash_seeds, (silent, taken))
             }
             SlotChange::BeginMove { from, from_epoch, to, to_epoch, slots } => {
-                self.begin_move((*from, *from_epoch), (*to, *to_epoch), slots)
+                self.begin_move((*from, *from_epoch), (*to, *to_epoch), slots, false)
             }
             SlotChange::FenceMove { id, fenced } => self.fence_move(*id, *fenced),
             SlotChange::CommitMove { id, fence, from_epoch, to_epoch, to_version } => {
@@ -127,11 +127,12 @@ impl State {
         Ok(Some(self.leave_instance_event(at, EventKind::ScalingStarted, name, message)))
     }
 
-    fn begin_move(
+    pub(crate) fn begin_move(
         &mut self,
         (from, from_epoch): (ShardId, Epoch),
         (to, to_epoch): (ShardId, Epoch),
         slots: &SlotSet,
+        is_parallel: bool,
     ) -> Result<Option<u64>, Rejected> {
         let giver = self.shard_in(from, from_epoch)?;
         let has_them = !slots.is_empty() && slots.iter().all(|slot| giver.slots.contains(slot));
@@ -140,8 +141,9 @@ impl State {
         if !has_them || !is_other || !self.scalings.contains_key(&instance) {
             return Err(Rejected::Conflict(format!("{from} does not give {slots} to {to}")));
         }
-        let is_busy = self.moves.values().any(|other| other.from == from || other.to == to)
-            || self.leftovers.values().any(|left| left.shard == to);
+        let is_busy =
+            self.moves.values().any(|other| other.from == from || other.to == to && !is_parallel)
+                || self.leftovers.values().any(|left| left.shard == to);
         if is_busy {
             return Err(Rejected::Conflict(format!("{from} or {to} is busy with other slots")));
         }

@@ -134,6 +134,9 @@ impl State {
             Command::LeaveTimeline { instance, timeline } => {
                 self.leave_timeline(at, instance, *timeline)
             }
+            Command::BeginParallelMove { from, to, slots } => {
+                self.begin_move(*from, *to, slots, true)
+            }
             Command::ChangeUpgrade(change) => self.change_upgrade(at, change),
         }
     }

@@ -553,6 +553,12 @@ pub enum Command {
         instance: String,
         timeline: ShardId,
     },
+    /// As [`SlotChange::BeginMove`], although other moves into `to` are under way. Each shard comes with its epoch.
+    BeginParallelMove {
+        from: (ShardId, Epoch),
+        to: (ShardId, Epoch),
+        slots: SlotSet,
+    },
 }
 
 /// What applying a command did.

@@ -443,6 +443,24 @@ fn handovers_that_fail_are_explained_and_given_up_in_the_end() {
 }
 
 #[test]
+fn givers_copy_at_once_if_all_processes_can_and_the_parts_fit_together() {
+    let (all, none) = (api::Capabilities::ALL, api::Capabilities::NONE);
+    for (common, maxmemory, expect) in [(all, "0", 2), (none, "0", 1), (all, "100mb", 1)] {
+        let mut shop = Shop::new(&[("maxmemory", maxmemory), ("maxmemory-policy", "allkeys-lru")]);
+        shop.apply(shards(1));
+        shop.state.capabilities.common = common;
+        shop.state
+            .shards
+            .values_mut()
+            .for_each(|it| it.in_sync = it.nodes.iter().copied().collect());
+        let mut plan = decide(&shop.state, &shop.observed, shop.now);
+        plan.retain(|it| matches!(it, Command::ChangeSlots(_) | Command::BeginParallelMove { .. }));
+        plan.into_iter().for_each(|command| shop.apply(command));
+        assert_eq!(shop.state.moves.len(), expect, "{maxmemory}");
+    }
+}
+
+#[test]
 fn a_handover_that_is_always_slow_gets_more_time() {
     let mut shop = Shop::moving(&[], json!({"id": 1, "do": "take", "stage": "following"}));
     let report = |shop: &mut Shop, taken_op: u64| {

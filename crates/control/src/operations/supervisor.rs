@@ -25,7 +25,7 @@ pub(crate) async fn run(controller: Arc<Controller>) {
     let mut by_id: BTreeMap<u64, AbortHandle> = BTreeMap::new();
     let mut leadership: Option<Tick> = None;
     loop {
-        let changed = controller.changed();
+        let changed = controller.changed_in_background();
         while tasks.try_join_next().is_some() {}
         by_id.retain(|_, task| !task.is_finished());
         let found = controller.with(|state, observed, _| {

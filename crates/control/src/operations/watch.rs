@@ -16,7 +16,7 @@ use cluster::zones;
 
 use super::runner::{Runner, conflict};
 
-/// A status is costly, and hosts report many times a second. It is built at most this often, ms.
+/// A status is costly, and hosts report many times a second. Without a commit, a status is built at most this often, ms.
 const LOOK_EVERY_MS: u64 = 200;
 
 type Judged<T> = Result<Progress<T>, ApiError>;
@@ -25,10 +25,15 @@ pub(super) async fn until<T: Clone>(
     runner: &Runner,
     mut judge: impl FnMut(&State, &Observed, Tick) -> Judged<T>,
 ) -> Result<T, ApiError> {
-    let mut last: Option<(Tick, Progress<T>)> = None;
+    let mut last: Option<((Tick, u64), Progress<T>)> = None;
     let result = runner.until(|state, observed, now| {
-        let fresh = last.take().filter(|(at, _)| now.ms_since(*at) < LOOK_EVERY_MS);
-        let look = fresh.map_or_else(|| judge(state, observed, now).map(|it| (now, it)), Ok)?;
+        let fresh = last.take().filter(|((at, revision), _)| {
+            now.ms_since(*at) < LOOK_EVERY_MS && *revision == state.revision
+        });
+        let look = fresh.map_or_else(
+            || judge(state, observed, now).map(|it| ((now, state.revision), it)),
+            Ok,
+        )?;
         Ok(last.insert(look).1.clone())
     });
     result.await

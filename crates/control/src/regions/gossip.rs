@@ -30,7 +30,7 @@ type Pair = (String, String);
 pub(super) async fn run(controller: &Arc<Controller>) {
     let (mut tasks, mut by_pair) = (JoinSet::new(), BTreeMap::<Pair, AbortHandle>::new());
     loop {
-        let changed = controller.changed();
+        let changed = controller.changed_in_background();
         let pairs = controller.with(|state, _, _| pairs(state)).unwrap_or_default();
         by_pair.extract_if(.., |pair, _| !pairs.contains(pair)).for_each(|(_, task)| task.abort());
         while tasks.try_join_next().is_some() {}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use api::{ApiError, ErrorCode};
+use api::{ApiError, ErrorCode, HostOrders, HostReport};
 use auth::Auth;
 use base::{ClusterId, Tick};
 use browser::Browser;
@@ -50,6 +50,8 @@ pub(super) struct App {
     pub(super) departure: watch::Sender<Option<Departure>>,
     /// For the preview of a takeover.
     pub(super) reports: Arc<LastReports>,
+    /// For each host that may send a renewal: its last report, and its last orders without leases.
+    pub(super) idle_hosts: Arc<Mutex<BTreeMap<String, (HostReport, HostOrders)>>>,
     pub(super) routes: Routes,
     /// Metrics of the last 30 days.
     pub(super) metrics: Arc<Metrics>,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::{
     ApiError, CertificateRequest, ChangeHost, ErrorCode, HostOrders, HostReport, HostStatus,
-    MACHINE_HEADER, OperationKind, Settings, is_name,
+    MACHINE_HEADER, OperationKind, Renewal, Renewed, Settings, is_name,
 };
 use auth::Actor;
 use axum::body::Bytes;
@@ -39,6 +39,8 @@ use crate::operations::runner;
 const PARK: Duration = Duration::from_millis(100);
 /// The same while a switchover waits for a node of this host, or a choice among replicas waits for their next answers.
 const PARK_HURRIED: Duration = Duration::from_millis(10);
+/// The same for the renewal of an idle host. A master then always has more than half of its lease left.
+const PARK_IDLE: Duration = Duration::from_millis(400);
 /// Such a choice is hurried for this long at most.
 const HURRY_MS: u64 = 1000;
 /// How long a host may take to list its backups. Clients wait 4 s for the answer to a drain, and 10 s for that to a removal.
@@ -81,47 +83,91 @@ pub(super) async fn sync(
     let pause = if is_hurried { PARK_HURRIED } else { PARK };
     park(app.controller.consensus.watch(), report.revision, pause).await;
     let leases = controller.grant_leases(&host).await;
-    let servers = super::drills::server_sockets(&app);
+    let orders = orders_for(&app, &report)?;
+    if orders.may_renew {
+        app.idle_hosts.lock().await.insert(host, (report, orders.clone()));
+    }
+    Ok(Json(HostOrders { leases, ..orders }))
+}
+
+pub(super) async fn renew(
+    State(app): State<App>,
+    Path(host): Path<String>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<Renewed>, Failure> {
+    let (renewal, controller): (Renewal, _) = (parse(&body)?, &app.controller);
+    check_machine(&app, &host, machine_of(&headers))?;
+    let last = app.idle_hosts.lock().await.remove(&host);
+    let (report, held) = last
+        .and_then(|(report, orders)| Some((report.renewed(&renewal)?, orders)))
+        .ok_or_else(|| ApiError::new(ErrorCode::Stale, "the renewed report is not known here"))?;
+    controller.accept(&report)?;
+    // Nothing has changed, so only a deadline can lead to a decision. The periodic check of backups sets the pace.
+    if controller.with(|_, observed, now| observed.backups.is_time(now))? {
+        controller.step().await;
+    }
+    tokio::select! {
+        () = park(controller.consensus.watch(), report.revision, PARK_IDLE) => {}
+        () = controller.active() => {}
+    }
+    let leases = controller.grant_leases(&host).await;
+    let orders = orders_for(&app, &report)?;
+    if orders != held {
+        return Ok(Json(Renewed::Orders(Box::new(HostOrders {
+            leases,
+            may_renew: false,
+            ..orders
+        }))));
+    }
+    app.idle_hosts.lock().await.insert(host, (report, orders));
+    Ok(Json(Renewed::Leases(leases)))
+}
+
+/// The answer to a report, without leases.
+fn orders_for(app: &App, report: &HostReport) -> Result<HostOrders, ApiError> {
+    let (controller, host) = (&app.controller, &report.host);
+    let servers = super::drills::server_sockets(app);
     // Orders are made by the leader only, so that an agent never hears of a state that was left behind.
-    let orders = controller.with(|state, observed, now| {
-        let maps = observed.slot_maps.for_agent(state, &host, &report.held_routes);
-        let access = access::for_agent(state, &host, &report.held_access);
+    controller.with(|state, observed, now| {
+        let maps = observed.slot_maps.for_agent(state, host, &report.held_routes);
+        let access = access::for_agent(state, host, &report.held_access);
         HostOrders {
             revision: state.revision,
             cluster: app.cluster,
             secret: app.secret.to_string(),
-            nodes: orders(state, &host)
+            nodes: orders(state, host)
                 .into_iter()
                 .map(|order| backups::with_cut(state, observed, order))
                 .map(|order| backups::with_wait(observed, order, now))
                 .map(|order| backups::with_protection(state, observed, order))
                 .map(|order| kept_log::with_confirmation(state, observed, order, now))
                 .map(|order| cluster::orders::for_agent(order, &report.agent))
-                .chain(removals(state, &report))
+                .chain(removals(state, report))
                 .collect(),
-            proxies: proxy_orders(state, &host),
-            address: state.hosts.get(&host).and_then(|host| host.place.address),
-            routed: cluster::mastership::routed::addresses(state, &host),
-            proxy_vips: cluster::mastership::routed::proxy_vips(state, &host),
+            proxies: proxy_orders(state, host),
+            address: state.hosts.get(host).and_then(|host| host.place.address),
+            routed: cluster::mastership::routed::addresses(state, host),
+            proxy_vips: cluster::mastership::routed::proxy_vips(state, host),
             routes: maps.new,
             same_routes: maps.same,
             access: access.new,
             same_access: access.same,
             config_servers: controller.servers_to_ask(),
             trust: app.signer.as_ref().and_then(|_| trust_order(state)),
-            leases,
-            drill: drills::order(state, observed, &host, &servers, now),
-            top_keys: observed.top_keys.wanted(state, &host),
+            leases: Vec::new(),
+            may_renew: report.is_idle && controller.is_idle(),
+            drill: drills::order(state, observed, host, &servers, now),
+            top_keys: observed.top_keys.wanted(state, host),
             unknown_nodes: state.unknown_nodes,
             unsure: state.unsure.clone(),
             instances: Some(instance_names(state)),
             capabilities: state.capabilities.common,
             program: upgrades::plan::order(state, &Service::Agent(host.clone())),
-            jobs: observed.work.tasks_of(&host),
-            archived: backups::needs(state, observed, &host),
+            jobs: observed.work.tasks_of(host),
+            archived: backups::needs(state, observed, host),
         }
-    })?;
-    Ok(Json(orders))
+    })
 }
 
 /// Keeps the report for the preview of a takeover, whether this server leads or not.

@@ -107,6 +107,7 @@ pub(crate) fn router(
         options: Arc::new(options.clone()),
         departure,
         reports: Arc::default(),
+        idle_hosts: Arc::default(),
         routes,
         metrics,
         records,

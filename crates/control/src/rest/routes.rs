@@ -101,6 +101,7 @@ fn of_backups(table: Table) -> Table {
 fn of_processes(table: Table) -> Table {
     table
         .add(routes::SYNC, hosts::sync)
+        .add(routes::RENEW, hosts::renew)
         .add(routes::CLAIM_HOST, join::claim)
         .add(routes::HANDOVER, failover::leave_host)
         .add(routes::REPORT_TOP_KEYS, top_keys::hear)

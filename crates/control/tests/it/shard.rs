@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use api::client::Client;
 use api::{
-    Cause, ChangeInstance, ErrorCode, EventKind, FailoverRequest, FullSync, Role, ShardStatus,
-    StateWord,
+    Cause, ChangeInstance, ErrorCode, EventKind, FailoverRequest, FullSync, Renewed, Role,
+    ShardStatus, StateWord,
 };
 use base::{Epoch, NodeId};
 use control::Server;
 use futures_util::future::{join, select};
 use tokio::time::timeout;
 
-use crate::world::{Host, Single, instance, leader, options, single_with_host};
+use crate::world::{Host, Single, eventually, instance, leader, options, single_with_host};
 
 fn in_sync(shard: &ShardStatus) -> usize {
     shard.nodes.iter().filter(|node| node.in_sync && node.state == StateWord::InSync).count()
@@ -34,6 +34,30 @@ async fn standard(replicas: u8) -> (Single, Host) {
 async fn newest(client: &Client, kind: EventKind) -> api::Event {
     let events = client.events(0).await.expect("events");
     events.into_iter().rev().find(|event| event.kind == kind).expect("such an event")
+}
+
+#[tokio::test]
+async fn an_idle_host_renews_its_leases_until_its_orders_change() {
+    let (world, mut host) = standard(1).await;
+    let (client, limit) = (&world.client, Duration::from_secs(10));
+    let unknown = client.renew_within(&host.report(), limit).await.expect_err("not allowed yet");
+    assert_eq!(unknown.code(), Some(ErrorCode::Stale));
+    let lease = eventually("a renewal", async || {
+        host.exchange(client).await.ok()?;
+        client.sync(&api::HostReport { is_idle: true, ..host.report() }).await.ok()?;
+        let mut report = host.report();
+        report.nodes[0].state.as_mut()?.nonce = u64::MAX;
+        match client.renew_within(&report, limit).await.ok()? {
+            Renewed::Leases(leases) => leases.first().copied(),
+            Renewed::Orders(_) => None,
+        }
+    });
+    assert_eq!(lease.await.nonce, u64::MAX);
+    client.create_instance(&instance("other", 1, 7100)).await.expect("create");
+    let answer = client.renew_within(&host.report(), limit).await.expect("an answer");
+    assert!(
+        matches!(answer, Renewed::Orders(orders) if orders.nodes.len() == 4 && !orders.may_renew)
+    );
 }
 
 #[tokio::test]

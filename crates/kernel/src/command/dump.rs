@@ -235,7 +235,7 @@ impl Restored {
     /// `None` for a collection that is empty or has an element twice. `bytes`: length of the payload.
     fn check(mut value: Value, keys: &Keyspace, bytes: usize) -> Option<Restored> {
         if let Value::String(bytes) = value {
-            return Some(Restored(Body::Large(Box::new(bytes))));
+            return Some(Restored(Body::large(bytes)));
         }
         let body = decode::body(&mut value, &keys.store().thresholds()).map(Body::into_owned);
         // An element takes two bytes of the payload at least.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   HELLO 1 <cluster> <shard> <from> <incarnation> <epoch> <secret>      first; identity goes both ways
-//!   STATE                                            bulk: JSON of protocol::message::NodeState
+//!   STATE [NOTIFY]                                   bulk: JSON of protocol::message::NodeState; see crate::node::state_watch
 //!   TOPKEYS                                          bulk: JSON of protocol::message::TopKeys
 //!   METRICS                                          bulk: JSON object with figures by name: see base::metric
 //!   CLIENT                                           by an agent or a config server: the connection becomes that of a client who may do
@@ -185,7 +185,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         | Verb::Rejoin
         | Verb::Delivered) => return proxy_clients::run(cx, peer, verb, &words),
         Verb::Routes => routes(cx, &words)?,
-        Verb::State => return state(cx),
+        Verb::State => return state(cx, &words),
         Verb::TopKeys => return top_keys(cx),
         Verb::Metrics => return metrics(cx),
         Verb::Client if !words.is_empty() => return with_ticket(cx, peer, &words),
@@ -279,7 +279,7 @@ fn hello(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
 /// Says who this node is, as the answer to HELLO.
 pub(crate) fn greet(replication: &Replication, reply: &mut ReplyWriter<'_>) {
     let (owner, epoch) = (replication.identity().owner, replication.epoch());
-    reply.map(6);
+    reply.map(7);
     for (name, value) in [
         ("version", VERSION.to_string()),
         ("node", owner.node.to_string()),
@@ -288,13 +288,17 @@ pub(crate) fn greet(replication: &Replication, reply: &mut ReplyWriter<'_>) {
         // Options of `POLLUX SYNC` that older versions refuse.
         ("reads", 1.to_string()),
         ("pace", 1.to_string()),
+        ("gather", 1.to_string()),
     ] {
         reply.bulk(name.as_bytes());
         reply.bulk(value.as_bytes());
     }
 }
 
-fn state(cx: &mut NodeContext<'_>) -> CmdResult {
+fn state(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
+    if words == [Verb::NOTIFY.as_bytes()] {
+        cx.node.watch_state(cx.command.session, cx.command.keys);
+    }
     // Taken out so that it can look at the rest of the node.
     let mut replication = cx.node.replication.take().expect("a node of a cluster");
     let state = replication.state(cx.node, cx.command.keys, monotonic_clock());
@@ -325,7 +329,7 @@ fn global(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     let bytes = words.get(1).copied().unwrap_or_default();
     let is_full = cx.node.eviction.is_overfull(&cx.node.env, &cx.node.front, keys, bytes.len());
     keys.global_mut().into_iter().for_each(|global| global.shard.is_full = is_full);
-    match cx.node.regions.call(&call, bytes, keys, role, may_write)? {
+    match cx.node.regions.call(&call, bytes, keys, role, &cx.node.env.counters, may_write)? {
         Some(answer) => cx.command.reply.bulk(&answer),
         None => cx.command.reply.ok(),
     }

@@ -3,6 +3,7 @@
 mod increx;
 mod options;
 
+use base::buffer::SHARED_BYTES_MIN;
 use base::extended::Extended;
 use catalog::versions::ReplyChange;
 use options::{Comparison, SetOptions, When};
@@ -57,8 +58,24 @@ fn reply_string(reply: &mut ReplyWriter<'_>, string: Option<StringRef<'_>>) {
 }
 
 fn get(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    let string = cx.keys.string(args.key(1))?;
-    reply_string(&mut cx.reply, string);
+    match cx.keys.string(args.key(1))? {
+        Some(StringRef::Bytes { bytes, .. }) if bytes.len() >= SHARED_BYTES_MIN => {
+            reply_long_string(cx, args.key(1))
+        }
+        string => {
+            reply_string(&mut cx.reply, string);
+            Ok(())
+        }
+    }
+}
+
+/// Replies without a copy, unless the string was edited in place.
+#[cold]
+fn reply_long_string(cx: &mut CommandContext<'_>, key: &[u8]) -> CmdResult {
+    match cx.keys.visible(cx.keys.db(), key).and_then(store::Entry::shared_string) {
+        Some(bytes) => cx.reply.last_bulk(bytes),
+        None => reply_string(&mut cx.reply, cx.keys.peek_string(key)?),
+    }
     Ok(())
 }
 

@@ -32,7 +32,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
 const DRAWS_MAX: usize = 100;
 /// The bits of a cursor that hold the fingerprint: the lowest that clients get. All zero: the grouping is not known.
 const FINGERPRINT: u64 = 0xfff << 9;
-/// The bits above those: the slot, and 27 bits of the position in the slot.
+/// The bits of a cursor above the fingerprint: the slot, and 27 bits of the position in the slot.
 const POSITION: u64 = u64::MAX << 21;
 
 /// Never zero. A node of 0.4.0 takes the fingerprint for part of the position, so the usual grouping has the lowest value.

@@ -43,7 +43,9 @@ impl ExecutionContext<'_> {
         let routes = sharding.routes();
         match regroup {
             Regroup::Measure(groups) => {
-                Ok(encode(&self.keys.measure_regroup(groups, routes.shards.len())?))
+                let range = self.keys.measure_regroup(groups, routes.shards.len())?;
+                // A proxy of 0.4.0 reads only the range.
+                Ok(encode(&(range, self.node.participant.round.is_some_and(|it| it.is_unused))))
             }
             Regroup::Export(groups, range) => {
                 let next = self.keys.grouping().with(range, groups);

@@ -204,7 +204,9 @@ impl ExecutionContext<'_> {
     fn respond(&mut self, caller: Caller, response: &Response, needs_successors: bool) {
         let Caller { token, number } = caller;
         self.node.front.touch(token);
-        self.keys.commit_if_large();
+        if self.keys.commit_if_large() {
+            self.node.feed_replicas(self.keys);
+        }
         self.node.publish_deferred(self.keys, Current::nobody());
         self.tell_news(Current::nobody());
         let (bytes, op) = (encode(&Numbered { number, message: response }), self.keys.newest_op());
@@ -259,8 +261,9 @@ impl ExecutionContext<'_> {
         let id = step.header.id;
         if step.is_first && step.work.regroup.is_some() {
             let now = monotonic_clock();
+            let is_unused = self.node.participant.round_clients.is_unused(&self.node.env.counters);
             self.node.participant.round =
-                Some(RegroupRound { id, began: now, ended: now, freed_bytes: 0 });
+                Some(RegroupRound { id, began: now, ended: now, freed_bytes: 0, is_unused });
         }
         self.node.participant.coordinators.insert(id, token);
         self.node.is_full = self.make_room() == Room::None;

@@ -1,5 +1,9 @@
 //! The section Memory of INFO, and its figures for MEMORY STATS.
 
+use std::cell::Cell;
+use std::time::Duration;
+
+use base::Tick;
 use store::libraries::Libraries;
 use store::memory::Usage;
 
@@ -8,6 +12,40 @@ use crate::client::Session;
 use crate::handler::NodeContext;
 use crate::script::Scripts;
 use crate::{client_list, eviction, process};
+
+/// A [`Sample`] is reused for this long, as in Redis, unless the memory in use changes by this many bytes.
+const SAMPLE_AGE_MAX: Duration = Duration::from_millis(100);
+const SAMPLE_CHANGE_BYTES_MAX: u64 = 256 << 10;
+
+/// The metrics that take long to read from the system and from jemalloc.
+#[derive(Clone, Copy)]
+struct Sample {
+    at: Tick,
+    used: u64,
+    resident: u64,
+    allocator: Option<Usage>,
+}
+
+impl Sample {
+    fn recent(now: Tick) -> Sample {
+        thread_local! {
+            static LAST: Cell<Option<Sample>> = const { Cell::new(None) };
+        }
+        let used = store::memory::used_bytes();
+        let is_recent = |last: &Sample| {
+            now.since(last.at) < SAMPLE_AGE_MAX
+                && used.abs_diff(last.used) < SAMPLE_CHANGE_BYTES_MAX
+        };
+        let sample = LAST.get().filter(is_recent).unwrap_or_else(|| Sample {
+            at: now,
+            used,
+            resident: process::resident_bytes(),
+            allocator: Usage::now(),
+        });
+        LAST.set(Some(sample));
+        sample
+    }
+}
 
 /// The memory of the node by purpose (bytes).
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +71,7 @@ pub(crate) struct MemoryReport {
 impl MemoryReport {
     pub(crate) fn of(cx: &NodeContext<'_>) -> MemoryReport {
         let store = cx.command.keys.store();
-        let resident = process::resident_bytes();
+        let Sample { resident, allocator, .. } = Sample::recent(cx.node.env.tick);
         // A program without the counting allocator knows only what the system says.
         let used = Some(store::memory::used_bytes()).filter(|used| *used > 0).unwrap_or(resident);
         let bytes =
@@ -48,7 +86,7 @@ impl MemoryReport {
             used,
             peak: cx.node.env.counters.memory_peak_bytes.max(used),
             resident,
-            allocator: Usage::now().unwrap_or(Usage { allocated: used, active: resident }),
+            allocator: allocator.unwrap_or(Usage { allocated: used, active: resident }),
             startup: cx.node.env.facts.startup_bytes.min(used),
             clients,
             replicas,

@@ -111,7 +111,10 @@ impl Fields {
     }
 
     fn field(&mut self, name: &str, value: impl Display) {
-        self.line(format_args!("{name}:{value}"));
+        self.text.extend_from_slice(name.as_bytes());
+        self.text.push(b':');
+        write!(self.text, "{value}").expect("a Vec takes any text");
+        self.text.extend_from_slice(b"\r\n");
     }
 
     fn zeros(&mut self, names: &[&str]) {
@@ -125,7 +128,7 @@ impl Fields {
     /// `name` in bytes and `name_human`.
     fn bytes(&mut self, name: &str, bytes: u64) {
         self.field(name, bytes);
-        self.field(&format!("{name}_human"), format_bytes(bytes));
+        self.line(format_args!("{name}_human:{}", format_bytes(bytes)));
     }
 }
 
@@ -137,7 +140,6 @@ fn server(out: &mut Fields, cx: &NodeContext<'_>) {
     let (node, settings) = (&*cx.node, cx.node.env.config.settings());
     let system_now = node.env.clock.times().system_now().0;
     let uptime_seconds = system_now.saturating_sub(node.env.facts.started_at.0) / 1000;
-    let executable = std::env::current_exe().unwrap_or_default();
     out.field("redis_version", cx.command.reply.version());
     out.field("server_name", "pollux");
     out.field("redis_git_sha1", "00000000");
@@ -160,7 +162,7 @@ fn server(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("hz", settings.hz);
     out.field("configured_hz", settings.hz);
     out.field("lru_clock", (node.env.now.0 / 1000) & 0xff_ffff);
-    out.field("executable", executable.display());
+    out.field("executable", process::executable());
     let config_file = node.env.config.file().map(|path| path.display().to_string());
     out.field("config_file", config_file.unwrap_or_default());
     let is_threaded = node.front.net.thread_stats().any(|thread| thread.connections > 0);

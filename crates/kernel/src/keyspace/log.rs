@@ -182,6 +182,15 @@ impl Keyspace {
         log.policy() == SyncPolicy::Never || log.durable() >= op
     }
 
+    /// Starts the fsync that [`is_synced`](Self::is_synced) waits for, instead of waiting for the next second.
+    pub(crate) fn request_sync(&self, op: u64) {
+        if let (Some(log), Some(opid)) = (&self.log, base::OpId::new(op))
+            && !self.is_synced(op)
+        {
+            log.log().request_sync(opid);
+        }
+    }
+
     /// What a reply waits for at this node, by `appendfsync`; where it waits for others it is written here, too, at least.
     fn promised_barrier(&self) -> Option<Barrier> {
         match self.log.as_ref()?.policy() {

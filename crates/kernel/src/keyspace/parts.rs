@@ -40,12 +40,14 @@ impl Keyspace {
         total.map(drop).ok_or(TOO_LARGE)
     }
 
-    /// Hands over what commands have written when it is much; between commands.
+    /// Hands over what commands have written when it is much; between commands. Returns whether there was that much.
     #[inline]
-    pub(crate) fn commit_if_large(&mut self) {
-        if self.open_bytes() >= COMMIT_BYTES {
+    pub(crate) fn commit_if_large(&mut self) -> bool {
+        let is_large = self.open_bytes() >= COMMIT_BYTES;
+        if is_large {
             self.commit();
         }
+        is_large
     }
 }
 

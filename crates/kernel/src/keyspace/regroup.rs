@@ -29,6 +29,8 @@ const BYTES_PER_SEARCHED_KEY: usize = 16;
 const KEY_COST_BYTES: usize = 1 << 10;
 /// A round searches whole slots. A larger slot would stop the executor for too long.
 const SLOT_KEYS_MAX: usize = 2_000_000;
+/// The range of a round is measured in this many parts.
+const SEARCH_PARTS: usize = 32;
 /// The number of elements by which the size of a collection is estimated.
 const SAMPLES: usize = 64;
 
@@ -107,17 +109,27 @@ impl Keyspace {
                 "slot {slot} has more than {SLOT_KEYS_MAX} keys. Delete some of them"
             )));
         }
-        let mut bytes = vec![0; count];
-        self.store.for_each_regrouped(&next, |_, entry| {
-            bytes[Slot::of(entry.key()).index() - start] +=
-                KEY_COST_BYTES + Db::usage_of(entry, SAMPLES);
-        });
-        if bytes[0] > DUMP_BYTES_MAX {
-            return Err(too_large());
-        }
         let budget = (ROUND_MOVED_BYTES / shards)
             .max(BYTES_PER_SEARCHED_KEY * self.count_in(&searched))
             .min(DUMP_BYTES_MAX / 4);
+        // The search ends with the part that exceeds the budget. But each part would search the slot of a former group again.
+        let is_plain = searched
+            .ranges()
+            .iter()
+            .all(|(first, last)| start <= first.index() && last.index() < start + count);
+        let part = if is_plain { count.div_ceil(SEARCH_PARTS) } else { count };
+        let mut bytes = Vec::new();
+        while bytes.len() < count && bytes.iter().sum::<usize>() <= budget {
+            let range = start + bytes.len()..start + count.min(bytes.len() + part);
+            bytes.resize(range.end - start, 0);
+            self.store.for_each_regrouped(&self.grouping().with(&range, wanted), |_, entry| {
+                bytes[Slot::of(entry.key()).index() - start] +=
+                    KEY_COST_BYTES + Db::usage_of(entry, SAMPLES);
+            });
+        }
+        if bytes[0] > DUMP_BYTES_MAX {
+            return Err(too_large());
+        }
         Ok(Some(start..start + affordable(bytes.into_iter(), budget)))
     }
 

@@ -1,14 +1,13 @@
-//! Some slots of an image, as records that build their keys.
+//! The image of some slots, as records that build their keys.
 //!
 //! ```text
 //!   file --chunks--> rdb::Reader --entry or a part of it--> decode --effects--> records
-//!                    passes over the values of other slots
 //! ```
 //!
 //! Invariant: of a large collection, or string, one chunk is in memory as a value, and the records of about one frame.
 
 use base::number::parse_i64;
-use base::{Grouping, OpId, Position, SlotSet, UnixMs};
+use base::{Grouping, OpId, Position, UnixMs};
 use image::decode;
 use store::{Access, Thresholds};
 use wire::effect::{Effect, Expiry};
@@ -44,7 +43,6 @@ pub(super) struct Extract {
 impl Extract {
     /// For an image of `bytes` at `position`.
     pub(super) fn new(
-        slots: SlotSet,
         grouping: &Grouping,
         (thresholds, access): (Thresholds, Access),
         position: Position,
@@ -52,7 +50,6 @@ impl Extract {
     ) -> Extract {
         let mut reader = Reader::new();
         reader.expect(bytes);
-        reader.keep_to(slots, grouping.clone());
         let head = Head {
             opid: OpId::new(position.opid).unwrap_or(OpId::FIRST),
             epoch: position.epoch,
@@ -196,7 +193,6 @@ mod tests {
 
     use super::*;
 
-    /// Keys with their slots: `bar` 5061, `hello` 866, `foo` 12182.
     fn image() -> Vec<u8> {
         let mut writer = Writer::new(false);
         writer.aux(image::CLOCK_LEAD, b"-1000");
@@ -204,7 +200,6 @@ mod tests {
         writer.select(1);
         let expire = Some(UnixMs(4_000_000_000_000));
         let head = |key| KeyHead { key, expire, usage: Usage::Idle(77) };
-        writer.string(&head(b"foo"), b"elsewhere");
         writer.string(&head(b"bar"), &vec![b'x'; 3 * STRING_PART_BYTES + 5]);
         writer.begin_hash(&head(b"hello"), 20_000);
         for number in 0..20_000 {
@@ -219,9 +214,9 @@ mod tests {
     fn large_values_come_in_parts_and_are_whole_at_the_end() {
         let position = Position { epoch: Epoch(3), opid: 9 };
         let access = Access { now: UnixMs(1_000_000), ..Access::default() };
-        let (image, slots) = (image(), "0-8191".parse().unwrap());
+        let image = image();
         let about = (Thresholds::default(), access);
-        let mut extract = Extract::new(slots, &Grouping::NONE, about, position, image.len() as u64);
+        let mut extract = Extract::new(&Grouping::NONE, about, position, image.len() as u64);
         let mut store = Store::new(2, Graveyard::immediate(), Rng::new(1));
         store.set_access(access);
         let mut largest: BTreeMap<&str, usize> = BTreeMap::new();

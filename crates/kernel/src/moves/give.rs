@@ -1,9 +1,9 @@
 //! Giving slots away: each master that copies them has a thread of its own here.
 //!
 //! ```text
-//!   checkpoint --> Extract --.
-//!                            +--> frames --> the taking master
-//!   log --cursor--> filter --'
+//!   image of the slots --> Extract --.
+//!                                    +--> frames --> the taking master
+//!   log ------cursor-----> filter ---'
 //! ```
 //!
 //! Invariants
@@ -20,12 +20,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use base::{Grouping, OpId, Position, SlotSet};
-use binlog::{Checkpoint, Consumer, Log, ReadError, Records, Room, Step};
+use binlog::{Consumer, Log, ReadError, Records, Room, Step};
 use net::{Detached, Token, WriteHalf};
 use replication::clocks::SharedClock;
-use replication::sender::CheckpointMaker as _;
 use replication::slots::{SlotsAnswer, SlotsRequest};
-use replication::snapshot_queue::{OpenImage, SnapshotQueue};
+use replication::snapshot_queue::SnapshotQueue;
 use store::{Access, Thresholds};
 use wire::effect::Effect;
 use wire::frame::Frame;
@@ -38,15 +37,15 @@ use super::extract::Extract;
 use super::filter::{self, Untold};
 use crate::clock::{Clock, monotonic_clock};
 use crate::keyspace::Keyspace;
-use crate::persist::requests::CheckpointRequests;
+use crate::persist::checkpoint::{PendingImage, SlotsImage};
 use crate::replicate::Replication;
 use crate::scrub::SlotsWalk;
 use crate::surroundings::Surroundings;
 
 /// Time between two signs of life.
 const HEARTBEAT: Duration = Duration::from_millis(100);
-/// Between two looks whether a fence still stands, while records wait for it.
-const FENCE_LOOK: Duration = Duration::from_millis(10);
+/// Between two looks at the points, while records wait for a fence or the taker waits for digests.
+const POINTS_LOOK: Duration = Duration::from_millis(10);
 const READ_BYTES: usize = 256 << 10;
 /// A peer that takes nothing for so long is gone.
 const STALL_MAX: Duration = Duration::from_secs(30);
@@ -65,7 +64,7 @@ pub(super) enum SendError {
     #[error("the log cannot be read: {0}")]
     Log(#[from] ReadError),
     #[error("there is no image: {0}")]
-    Checkpoint(String),
+    NoImage(String),
     #[error("the image cannot be read: {0}")]
     Format(#[from] RdbError),
     #[error("the image cannot be used: {0}")]
@@ -108,8 +107,8 @@ struct Points {
 /// What the executor shares with the threads that send.
 #[derive(Debug, Default)]
 pub(super) struct Given {
-    /// An image must hold this op.
-    since: AtomicU64,
+    /// The newest op that the stream could not pass on. A copy that ends before this op needs a new image.
+    untold: AtomicU64,
     points: Mutex<Points>,
     /// Keys of the newest image that were sent.
     pub(super) sent: AtomicU64,
@@ -132,7 +131,7 @@ impl Given {
 }
 
 /// Slots that this master gives away. Dropping it ends the threads.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Give {
     /// Commands on them are held.
     pub(super) is_fenced: bool,
@@ -142,12 +141,6 @@ pub(super) struct Give {
 }
 
 impl Give {
-    /// `newest`: the newest op of the log.
-    pub(super) fn new(newest: u64) -> Give {
-        let given = Given { since: AtomicU64::new(newest), ..Given::default() };
-        Give { is_fenced: false, given: Arc::new(given), walk: None }
-    }
-
     /// Takes the digests of the slots if a sender waits for them. A walk that was given up begins again.
     pub(super) fn take_digests(&mut self, keys: &mut Keyspace, slots: &SlotSet) {
         let is_wanted = matches!(self.given.points().digests, Digests::Wanted);
@@ -184,7 +177,8 @@ impl Moves {
     ) -> Result<(SlotsAnswer, Arc<Given>), ErrorReply> {
         let given = self.given(request).ok_or(NOT_GIVEN)?;
         let log = keys.log().ok_or(NOT_GIVEN)?.log();
-        if reaches_back(&log, request.position) {
+        let can_continue = request.position.opid >= given.untold.load(Ordering::Acquire);
+        if can_continue && reaches_back(&log, request.position) {
             return Ok((SlotsAnswer::Continue, given));
         }
         if given.fence().op != 0 {
@@ -238,7 +232,13 @@ impl Moves {
         stream.socket().set_write_timeout(Some(STALL_MAX))?;
         let (_, output) = stream.split()?;
         greeting.extend_from_slice(answer.line().as_bytes());
-        let is_continued = answer == SlotsAnswer::Continue;
+        let (start, consumer) = match answer {
+            SlotsAnswer::Continue => (Start::After(request.position), consumer),
+            SlotsAnswer::Full { .. } => {
+                let image = around.checkpointer.order_slots_image(request.slots.clone());
+                (Start::Image(image), log.register_consumer(log.position().opid))
+            }
+        };
         tracing::info!(id = request.id, slots = %request.slots, ?answer, "slots are copied");
         let sender = Sender {
             given,
@@ -246,16 +246,15 @@ impl Moves {
             grouping: keys.grouping().clone(),
             output,
             log,
-            checkpoints: Arc::clone(&around.checkpointer.requests),
             queue,
             clock: around.env.clock.shared(),
             about: (keys.store().thresholds(), *keys.store().access()),
-            consumer: Some(consumer).filter(|_| is_continued),
+            consumer: Some(consumer),
             told_at: Instant::now(),
             owes_digests: request.compares,
             marked: None,
         };
-        sender.start(greeting, Some(request.position).filter(|_| is_continued))
+        sender.start(greeting, start)
     }
 }
 
@@ -274,6 +273,13 @@ fn last_op(fence: Fence, mark: Option<u64>) -> u64 {
     mark.map_or(end, |mark| mark.min(end))
 }
 
+/// How a stream begins.
+enum Start {
+    /// The taking master has everything up to this position.
+    After(Position),
+    Image(PendingImage),
+}
+
 /// Sends to one taking master.
 struct Sender {
     given: Arc<Given>,
@@ -281,7 +287,6 @@ struct Sender {
     grouping: Grouping,
     output: WriteHalf,
     log: Log,
-    checkpoints: Arc<CheckpointRequests>,
     /// It says how fast images may be sent.
     queue: Arc<SnapshotQueue>,
     clock: SharedClock,
@@ -298,10 +303,9 @@ struct Sender {
 }
 
 impl Sender {
-    /// `after`: the taking master has everything up to there; `None`: it gets an image.
-    fn start(mut self, greeting: Vec<u8>, after: Option<Position>) -> io::Result<()> {
+    fn start(mut self, greeting: Vec<u8>, start: Start) -> io::Result<()> {
         thread::Builder::new().name("slots-sender".to_owned()).spawn(move || {
-            if let Err(error) = self.run(&greeting, after) {
+            if let Err(error) = self.run(&greeting, start) {
                 tracing::info!(%error, "slots are copied no more");
                 // The connection may be what has failed.
                 let _ = self.send(&Frame::Close { reason: &error.to_string() });
@@ -311,11 +315,11 @@ impl Sender {
         Ok(())
     }
 
-    fn run(&mut self, greeting: &[u8], after: Option<Position>) -> Result<(), SendError> {
+    fn run(&mut self, greeting: &[u8], start: Start) -> Result<(), SendError> {
         self.output.write_all(greeting)?;
-        let position = match after {
-            Some(position) => position,
-            None => self.send_image()?,
+        let position = match start {
+            Start::After(position) => position,
+            Start::Image(pending) => self.send_image(&pending)?,
         };
         if self.owes_digests {
             self.given.points().digests = Digests::Wanted;
@@ -334,9 +338,10 @@ impl Sender {
         // Records that were read, and have to wait at a fence or at a mark.
         let mut waiting: Option<Records> = None;
         loop {
+            let timeout = if self.owes_digests { POINTS_LOOK } else { HEARTBEAT };
             let found = match waiting.take() {
                 Some(found) => Some(found),
-                None => match cursor.next(HEARTBEAT)? {
+                None => match cursor.next(timeout)? {
                     Step::Records(found) => Some(found),
                     Step::Idle => None,
                     Step::Closed => return Err(SendError::Over),
@@ -353,7 +358,7 @@ impl Sender {
             let last = last_op(fence, mark);
             if let Some(found) = found {
                 if last <= position.opid {
-                    thread::sleep(FENCE_LOOK);
+                    thread::sleep(POINTS_LOOK);
                 }
                 position = self.send_records(&found, position, last)?;
                 waiting = Some(found).filter(|found| found.last().get() > position.opid);
@@ -383,7 +388,7 @@ impl Sender {
             &mut records,
         );
         let passed = passed.map_err(|Untold(op)| {
-            self.given.since.fetch_max(op, Ordering::AcqRel);
+            self.given.untold.fetch_max(op, Ordering::AcqRel);
             SendError::Untold(op)
         })?;
         if !records.is_empty() {
@@ -463,8 +468,7 @@ impl Sender {
         self.check_wanted()?;
         if self.told_at.elapsed() >= HEARTBEAT {
             self.told_at = Instant::now();
-            let (done, total) = self.checkpoints.progress();
-            self.send(&Frame::Waiting { place: 0, eta_ms: 0, done, total })?;
+            self.send(&Frame::Waiting { place: 0, eta_ms: 0, done: 0, total: 0 })?;
         }
         Ok(())
     }
@@ -475,13 +479,16 @@ impl Sender {
         Ok(self.output.write_all(&bytes)?)
     }
 
-    /// Sends what an image has of the slots. Returns where it stands.
-    fn send_image(&mut self) -> Result<Position, SendError> {
-        let (mut file, checkpoint, consumer) = self.find_image()?.into_parts();
-        self.consumer = Some(consumer);
-        let Checkpoint { position, bytes, .. } = checkpoint;
+    /// Waits for the image and sends its keys. Returns the position of the image.
+    fn send_image(&mut self, pending: &PendingImage) -> Result<Position, SendError> {
+        let SlotsImage { mut file, position } = loop {
+            self.keep_alive()?;
+            if let Some(outcome) = pending.wait(HEARTBEAT) {
+                break outcome.map_err(SendError::NoImage)?;
+            }
+        };
         let mut extract =
-            Extract::new(self.slots.clone(), &self.grouping, self.about, position, bytes);
+            Extract::new(&self.grouping, self.about, position, file.metadata()?.len());
         let mut chunk = vec![0; READ_BYTES];
         loop {
             let count = file.read(&mut chunk)?;
@@ -503,25 +510,6 @@ impl Sender {
             self.keep_alive()?;
         }
         self.send(&Frame::Records(records))
-    }
-
-    /// Opens an image that is new enough; has one made if there is none.
-    fn find_image(&mut self) -> Result<OpenImage, SendError> {
-        loop {
-            let since = self.given.since.load(Ordering::Acquire);
-            let is_wanted = |found: &Checkpoint| found.position.opid >= since;
-            if let Some(image) = OpenImage::find(&self.log, is_wanted) {
-                return Ok(image);
-            }
-            let rounds = self.checkpoints.want();
-            let outcome = loop {
-                self.keep_alive()?;
-                if let Some(outcome) = self.checkpoints.wait(rounds, HEARTBEAT) {
-                    break outcome;
-                }
-            };
-            outcome.map_err(SendError::Checkpoint)?;
-        }
     }
 }
 

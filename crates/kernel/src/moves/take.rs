@@ -65,6 +65,8 @@ pub(super) struct Order<'o> {
     pub(super) slots: &'o SlotSet,
     pub(super) from: &'o NodeRoute,
     pub(super) shard: ShardId,
+    /// No other move into this shard is older. The config servers hand the slots of the oldest move over first.
+    pub(super) is_oldest: bool,
 }
 
 /// A copy.
@@ -98,7 +100,11 @@ pub(super) struct Take {
     /// The time of this shard minus that of the giving one, ms.
     shift_ms: i64,
     pub(super) keys_total: u64,
-    /// This shard is new: it gets the libraries of functions as well.
+    /// This shard has no slots yet, so proxies send it no commands.
+    is_new_shard: bool,
+    /// When another move gave this shard its first slots, by the time of the giving shard.
+    first_slots_at: Option<UnixMs>,
+    /// The oldest move into a new shard brings the libraries of functions as well.
     takes_libraries: bool,
     /// Since when the giving shard holds commands on the slots. It counts until that shard says otherwise: without a link it may go
     /// on holding them.
@@ -179,6 +185,14 @@ impl Take {
         if self.error.as_deref() != Some(why) {
             tracing::warn!(why, stage = self.stage(), "slots are not copied");
             self.error = Some(why.to_owned());
+        }
+    }
+
+    /// Another move may have given this shard its first slots. Earlier flushes of the giving shard will not come here.
+    pub(super) fn note_routes(&mut self, keys: &Keyspace) {
+        if self.is_new_shard && keys.serves_any(&SlotSet::all()) {
+            (self.is_new_shard, self.takes_libraries, self.flushed) = (false, false, Flushed::Both);
+            self.first_slots_at = Some(UnixMs(keys.now().0.saturating_sub_signed(self.shift_ms)));
         }
     }
 
@@ -310,7 +324,10 @@ impl Take {
         if self.stage == Stage::Cleaning {
             // SWAPDB may have brought more.
             match keys.count_in(order.slots) {
-                0 => self.stage = Stage::Copying,
+                0 => {
+                    self.stage = Stage::Copying;
+                    self.takes_libraries = self.is_new_shard && order.is_oldest;
+                }
                 _ => self.removal = Some(Removal::of_all(keys)),
             }
         }
@@ -338,6 +355,7 @@ impl Take {
             SlotsEvent::Reached(position) => {
                 if !self.is_following() {
                     self.image_end = keys.newest_op();
+                    keys.request_sync(self.image_end);
                 }
                 (self.stage, self.position) = (Stage::Following, position);
             }
@@ -364,7 +382,7 @@ impl Take {
             removal: Some(Removal::of_all(keys)),
             dbs: (0..keys.databases()).collect(),
             keys_total,
-            takes_libraries: !keys.serves_any(&SlotSet::all()),
+            is_new_shard: !keys.serves_any(&SlotSet::all()),
             ..Take::default()
         };
     }
@@ -439,6 +457,7 @@ impl Take {
                 let removal = if is_all { Removal::of_all(keys) } else { Removal::of(vec![db]) };
                 self.removal = Some(removal);
                 self.flushed = match self.flushed {
+                    flushed if Some(record.head.time) < self.first_slots_at => flushed,
                     Flushed::Here(_) => Flushed::Both,
                     _ => Flushed::There(monotonic_clock()),
                 };
@@ -614,6 +633,17 @@ mod tests {
         apply(&mut take, &mut keys, &[(1, Effect::FlushAll)]);
         take.hear(&[WholeChange::Spared], monotonic_clock());
         assert_eq!(take.op(monotonic_clock(), |_| true), 2);
+    }
+
+    #[test]
+    fn a_flush_from_before_the_first_slots_does_not_stand_for_a_later_flush() {
+        let mut keys = keyspace();
+        let mut take =
+            Take { first_slots_at: Some(UnixMs(2)), held: (2, 2), ..following(&keys, 0) };
+        apply(&mut take, &mut keys, &[(0, Effect::FlushAll)]);
+        let now = monotonic_clock();
+        take.hear(&[WholeChange::Spared], now);
+        assert_eq!(take.op(now, |_| true), 0);
     }
 
     #[test]

@@ -17,6 +17,7 @@ use wire::resp::response;
 
 use crate::keyspace::Keyspace;
 use crate::node::Node;
+use crate::pacer::ClientWatch;
 use crate::tracking::Current;
 
 /// The time between two rounds of recovery, ms.
@@ -58,13 +59,17 @@ pub(crate) struct RegroupRound {
     pub(crate) ended: Tick,
     /// The bytes that the shard has exported in this round, less the bytes that it has imported.
     pub(crate) freed_bytes: i64,
+    /// No client has used the shard since the previous round began, so the next round needs no rest.
+    pub(crate) is_unused: bool,
 }
 
 impl RegroupRound {
     /// Whether the next round may begin. Each proxy paces its own rounds, but knows nothing of the other proxies.
     pub(crate) fn has_rested(self, now: Tick) -> bool {
-        now.ms_since(self.ended)
-            >= Regroup::REST_FACTOR * self.ended.ms_since(self.began).min(participant::IDLE_MS_MAX)
+        self.is_unused
+            || now.ms_since(self.ended)
+                >= Regroup::REST_FACTOR
+                    * self.ended.ms_since(self.began).min(participant::IDLE_MS_MAX)
     }
 }
 
@@ -83,6 +88,7 @@ pub(crate) struct Participant {
     /// When the last step ran.
     pub(crate) stepped_at: Option<Tick>,
     pub(crate) round: Option<RegroupRound>,
+    pub(crate) round_clients: ClientWatch,
     questions: BTreeMap<ShardId, (Vec<Header>, Question<response::Response>)>,
     next_round: Tick,
     next_confirmation: Tick,

@@ -10,22 +10,26 @@
 //! Invariants
 //! - At most one round at a time; who comes while it runs gets its result, never a part.
 //! - The executor only walks: the file is written, fsynced and installed by other threads.
-//! - The walk takes the executor for a slice at a time, and no more than a quarter of it while there is other
-//!   work ([`Pacer`]).
+//! - The walk takes the executor for a slice at a time, and no more than a quarter of it while requests
+//!   keep coming ([`Pacer`]).
 //! - Only SAVE, BGSAVE, the `save` lines and the end of a lone node renew `dump.rdb`: that may copy all of the data.
 
+mod slots;
 mod spacing;
 
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use base::{Awake, Position, UnixMs};
+use base::{Awake, Position, SlotSet, UnixMs};
 use binlog::{Log, Room};
 use image::{FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
 use net::Wake;
+use slots::SlotsOrder;
+pub(crate) use slots::{PendingImage, SlotsImage};
 use spacing::{LogBounds, Spacing};
 use store::Progress;
 use wire::resp::reply::ErrorReply;
@@ -40,10 +44,10 @@ use crate::eviction::data_bytes;
 use crate::facts::CheckpointFacts;
 use crate::frontend::{Frontend, Request};
 use crate::keyspace::Keyspace;
-use crate::pacer::{Others, Pacer, SLICE};
+use crate::pacer::{Others, Pacer};
 
 /// Keys visited between two looks at the clock.
-const KEYS_PER_STEP: usize = 64;
+const KEYS_PER_STEP: usize = 32;
 
 /// Between two looks at what asks for a checkpoint by itself.
 const LOOK_EVERY_MS: u64 = 1000;
@@ -106,6 +110,8 @@ struct Running {
     writer: Arc<FileWriter>,
     position: Position,
     image: PathBuf,
+    /// The image has only these slots, for a move. Such a walk is no round, and makes no checkpoint.
+    for_move: Option<SlotsOrder>,
     /// `dump.rdb`, if it is to be renewed.
     export: Option<Export>,
     /// Nobody but replicas has asked for it.
@@ -145,6 +151,8 @@ pub(crate) struct Checkpointer {
     pub(crate) round_op: Option<u64>,
     pub(crate) facts: CheckpointFacts,
     running: Option<Running>,
+    /// The images that slot moves wait for.
+    slots_orders: VecDeque<SlotsOrder>,
     /// A walk that was given up goes on until its end; only then the next one may begin.
     is_draining: bool,
     pace: Pace,
@@ -177,6 +185,7 @@ impl Checkpointer {
             round_op: None,
             facts: CheckpointFacts { last_save_at: wall_clock(), ..CheckpointFacts::default() },
             running: None,
+            slots_orders: VecDeque::new(),
             is_draining: false,
             pace: Pace::Idle,
             pacer: Pacer::default(),
@@ -211,6 +220,10 @@ impl Checkpointer {
         if keys.is_disk_scarce() && self.running.as_ref().is_some_and(|run| !run.is_thrifty) {
             self.give_up(keys, NO_ROOM);
         }
+        let for_move = self.running.as_ref().and_then(|run| run.for_move.as_ref());
+        if for_move.is_some_and(|order| order.is_withdrawn() || env.holds.is_departing) {
+            self.give_up(keys, "the move or the node ends");
+        }
         let held = keys.store().bytes_kept_for_snapshot() as u64;
         let held_max = held_bytes_max(env.limits.maxmemory);
         if self.running.is_some() && held > held_max {
@@ -230,12 +243,12 @@ impl Checkpointer {
     /// The slice of this turn, unless it is not the walk's turn.
     fn work(&mut self, env: &Environment, keys: &mut Keyspace) {
         let begin = awake_clock();
-        let others = Others::of(&env.counters, keys.newest_op());
+        let others = Others::of(&env.counters, keys.followed_op());
         if let Some(rest) = self.pacer.rest(begin, others) {
             self.pace = Pace::Resting(rest);
             return;
         }
-        let until = begin.plus(SLICE);
+        let until = self.pacer.slice_end(begin);
         if self.is_draining {
             self.pace = Pace::Walking;
             while self.is_draining && awake_clock() < until {
@@ -262,7 +275,10 @@ impl Checkpointer {
         if let Some(running) = self.running.take() {
             running.snapshot.abort(keys.store_mut());
             self.is_draining = true;
-            self.requests.end_round(Err(why.to_owned()));
+            match running.for_move {
+                Some(order) => order.answer(Err(why.to_owned())),
+                None => self.requests.end_round(Err(why.to_owned())),
+            }
         }
     }
 
@@ -280,7 +296,10 @@ impl Checkpointer {
     fn take_order(&mut self, env: &Environment, front: &Frontend, keys: &mut Keyspace) {
         if keys.scrub.is_walking() {
             // There is one walk at a time. What would only keep the log short can wait for it.
-            if matches!(self.saving, Saving::Wanted(_)) || self.requests.lock().is_wanted {
+            if matches!(self.saving, Saving::Wanted(_))
+                || self.requests.lock().is_wanted
+                || !self.slots_orders.is_empty()
+            {
                 keys.let_checkpoint_pass(env.holds.is_departing || keys.is_disk_scarce());
                 if let Some((done, total)) = keys.scrub.progress() {
                     // A replica that waits must see that something moves.
@@ -305,7 +324,7 @@ impl Checkpointer {
             _ => {}
         }
         if !self.requests.begin_round(self.told) {
-            return;
+            return self.begin_slots_image(env, front, keys);
         }
         let is_snapshot = self.saving == Saving::Running(SaveKind::Snapshot);
         if !matches!(self.saving, Saving::Running(_)) {
@@ -314,7 +333,7 @@ impl Checkpointer {
         self.facts.save_started_at = Some(env.now);
         self.facts.save_keys_total = keys.store().len() as u64;
         self.facts.longest_slice_us = 0;
-        match begin(env, front, keys) {
+        match begin(env, front, keys, None) {
             Ok(mut running) => {
                 self.spacing.begin(awake_clock());
                 running.is_for_replicas = is_for_replicas;
@@ -398,28 +417,31 @@ impl Checkpointer {
                 break step;
             }
         };
-        (self.pace, self.facts.save_keys_done) = match step {
+        let done;
+        (self.pace, done) = match step {
             SnapshotStep::Walking { keys } => (Pace::Walking, keys),
             SnapshotStep::Draining { keys } | SnapshotStep::Delivered { keys, .. } => {
                 (Pace::Waiting, keys)
             }
         };
-        let persistence = &self.facts;
-        self.requests.walked(persistence.save_keys_done, persistence.save_keys_total);
+        if running.for_move.is_none() {
+            self.facts.save_keys_done = done;
+        }
+        self.requests.walked(done, self.facts.save_keys_total);
         match running.writer.outcome() {
             None => {}
             Some(Ok(_)) => {
                 assert!(matches!(step, SnapshotStep::Delivered { .. }), "the file is complete");
                 let done = self.running.take().expect("looked at above");
                 self.pace = Pace::Idle;
-                self.install(keys.log().map(binlog::Appender::log), done);
+                match done.for_move {
+                    Some(order) => order.deliver(done.image, done.position),
+                    None => self.install(keys.log().map(binlog::Appender::log), done),
+                }
             }
             Some(Err(error)) => {
-                let failed = self.running.take().expect("looked at above");
-                failed.snapshot.abort(keys.store_mut());
-                self.is_draining = true;
+                self.give_up(keys, &error.to_string());
                 self.pace = Pace::Walking;
-                self.requests.end_round(Err(error.to_string()));
             }
         }
     }
@@ -590,7 +612,13 @@ fn pays_off(image_bytes: u64, log: &Log) -> bool {
     image_bytes < (images + log.bytes_on_disk()) / 2
 }
 
-fn begin(env: &Environment, front: &Frontend, keys: &mut Keyspace) -> Result<Running, String> {
+/// Begins a checkpoint, or the image for a move.
+fn begin(
+    env: &Environment,
+    front: &Frontend,
+    keys: &mut Keyspace,
+    for_move: Option<SlotsOrder>,
+) -> Result<Running, String> {
     let appender = keys.log().ok_or("the node keeps no log")?;
     let (position, log) = (appender.position(), appender.log());
     let is_thrifty = log.room() > Room::Ample;
@@ -600,7 +628,9 @@ fn begin(env: &Environment, front: &Frontend, keys: &mut Keyspace) -> Result<Run
     // A name of its own: the thread of one that was given up may not have noticed yet.
     let number = NEXT_IMAGE.fetch_add(1, Ordering::Relaxed);
     let image = log.directory().join(format!("snapshot-{number}.tmp"));
-    let is_compressing = env.config.settings().rdb_compression;
+    // The image for a move is read once and removed, so compression pays only where the disk is small.
+    let is_plain = for_move.is_some() && fits(4 * data_bytes(env, front, keys), log.free_bytes());
+    let is_compressing = env.config.settings().rdb_compression && !is_plain;
     let graveyard = keys.store().graveyard();
     // Whoever ends the node waits for this one, and writes are held meanwhile.
     let is_last = env.holds.is_departing;
@@ -614,21 +644,25 @@ fn begin(env: &Environment, front: &Frontend, keys: &mut Keyspace) -> Result<Run
     let slots = marked.as_ref();
     let info = SnapshotInfo { position, now, lead_ms, memory_bytes, stream_db, slots };
     let drain = Box::new(Arc::clone(&writer));
-    let begun = Snapshot::begin(keys.store_mut(), &info, is_compressing, drain);
+    let walked = for_move.as_ref().map_or_else(SlotSet::all, |order| order.slots.clone());
+    let begun = Snapshot::begin_of(walked, keys.store_mut(), &info, is_compressing, drain);
     let mut snapshot = begun.map_err(|_| "another snapshot is being written")?;
-    for record in keys.transaction_records() {
-        snapshot.add_transaction(&record);
+    if for_move.is_none() {
+        for record in keys.transaction_records() {
+            snapshot.add_transaction(&record);
+        }
+        if let Some(global) = keys.global() {
+            snapshot.add_stamps(global.save());
+        }
+        keys.stream_mut().mark(position.opid);
     }
-    if let Some(global) = keys.global() {
-        snapshot.add_stamps(global.save());
-    }
-    keys.stream_mut().mark(position.opid);
     let export = Export::of(env.config.settings(), log.directory());
     Ok(Running {
         snapshot,
         writer,
         position,
         image,
+        for_move,
         export,
         is_for_replicas: false,
         is_thrifty,

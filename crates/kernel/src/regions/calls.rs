@@ -14,6 +14,7 @@ use wire::varint::take_bytes;
 use super::{Regions, copy, id_of, is_held, member_of, own_slots};
 use crate::keyspace::{Global, Keyspace};
 use crate::replicate::Replication;
+use crate::stats::Stats;
 
 /// Conflicts that are kept for the operator.
 const CONFLICTS_MAX: usize = 128;
@@ -37,6 +38,7 @@ impl Regions {
         bytes: &[u8],
         keys: &mut Keyspace,
         role: &Replication,
+        counters: &Stats,
         may_write: bool,
     ) -> Result<Option<Vec<u8>>, ErrorReply> {
         let writes = matches!(
@@ -64,7 +66,7 @@ impl Regions {
             }
             Call::Merge { is_relayed } => serde_json::to_vec(&self.merge(keys, bytes, is_relayed)?),
             Call::Copy { to, slots } => return copy::give(keys, to, slots).map(Some),
-            Call::Load => serde_json::to_vec(&self.load(keys, bytes)?),
+            Call::Load => serde_json::to_vec(&self.load(keys, bytes, counters)?),
             Call::Digests(slots) => serde_json::to_vec(&digests(keys, global, slots)?),
             Call::Keys { slot } => {
                 serde_json::to_vec(&key_digests(keys, global, shared_slot(keys, global, slot)?))

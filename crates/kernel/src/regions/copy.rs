@@ -26,9 +26,10 @@ use super::calls::{DAMAGED, NOT_NOW, shared_slot};
 use super::{Regions, member_of, own_slots};
 use crate::clock::Times;
 use crate::keyspace::{Global, Keyspace, Writer, ranges_of};
+use crate::stats::Stats;
 
-/// A chunk takes no further slot beyond this many bytes, or slots.
-const CHUNK_BYTES: usize = 512 << 10;
+/// A chunk takes no further slot beyond this many bytes, or slots. The clients of the donor wait for one chunk at a time.
+const CHUNK_BYTES: usize = 256 << 10;
 const CHUNK_SLOTS: usize = 256;
 /// Elements by which the memory of a value is judged.
 const SIZE_SAMPLES: usize = 5;
@@ -197,7 +198,12 @@ pub(super) fn missing(own: &SlotSet, shard: &Shard) -> impl Iterator<Item = Slot
 }
 
 impl Regions {
-    pub(super) fn load(&mut self, keys: &mut Keyspace, bytes: &[u8]) -> Result<Loaded, ErrorReply> {
+    pub(super) fn load(
+        &mut self,
+        keys: &mut Keyspace,
+        bytes: &[u8],
+        counters: &Stats,
+    ) -> Result<Loaded, ErrorReply> {
         let origin = self.order.as_ref().map(|order| order.origin).ok_or(NOT_NOW)?;
         let own = own_slots(keys);
         if !bytes.is_empty() {
@@ -213,7 +219,11 @@ impl Regions {
             .map(|slots| SlotRange { start: slots.start, end: slots.end });
         let slot_bytes = store::memory::used_bytes() as usize / own.len().max(1);
         let slots_max = (CHUNK_BYTES / slot_bytes.max(1)).clamp(1, CHUNK_SLOTS) as u16;
-        Ok(Loaded { missing: missing.collect(), slots_max })
+        Ok(Loaded {
+            missing: missing.collect(),
+            slots_max,
+            is_unused: self.load_clients.is_unused(counters),
+        })
     }
 
     fn load_chunk(

@@ -104,6 +104,10 @@ impl Upstream {
         self.leader.address
     }
 
+    pub(super) fn ack_due(&self, now: Tick) -> Duration {
+        self.link.as_ref().and_then(|link| link.ack_due(now)).unwrap_or(Duration::MAX)
+    }
+
     pub(super) fn is_behind(&self, node: NodeId, address: SocketAddr) -> bool {
         self.leader == Leader { node, address }
     }
@@ -371,7 +375,7 @@ impl Replication {
         around: &mut Surroundings<'_>,
         batch: RawBatch,
     ) -> Result<(), DataError> {
-        let (bytes, newest) = (batch.bytes().len() as u64, batch.end().opid);
+        let bytes = batch.bytes().len() as u64;
         if let Err(error) = take(around.keys, batch) {
             tracing::error!(%error, "this node's data is not the master's: fetching it anew");
             // Half of the batch may be in memory. The log has none of it, and is all that is left to speak for us.
@@ -383,9 +387,6 @@ impl Replication {
             return self.dial(around.keys, Some(FullReason::Damaged));
         }
         around.env.counters.repl_bytes_in += bytes;
-        let log = around.keys.log_mut().expect("a running node has a log");
-        log.wake_when(Barrier::Written, newest);
-        log.wake_when(Barrier::Durable, newest);
         Ok(())
     }
 
@@ -402,11 +403,15 @@ impl Replication {
                 self.followed = self.epoch;
             }
         }
-        if let Some(link) = &upstream.link {
+        if let Some(link) = &mut upstream.link {
             let clients = &around.front.clients;
             let internal = clients.peers() + around.front.proxies.member_count();
             link.set_has_readers(clients.count() + clients.proxied() > internal);
-            link.acknowledge(Ack { applied, written: log.written(), fsynced: log.durable() });
+            if link.is_awaited() {
+                log.wake_when(Barrier::Written, applied);
+            }
+            log.wake_when(Barrier::Durable, applied);
+            link.acknowledge(Ack { applied, written: log.written(), fsynced: log.durable() }, now);
         }
     }
 
@@ -449,6 +454,9 @@ impl Replication {
 
 /// Adds a batch to the data and to the log. On an error the data is not usable any more; the log is.
 fn take(keys: &mut Keyspace, batch: RawBatch) -> Result<(), BatchError> {
-    keys.replay_records(batch.bytes())?;
+    keys.store_mut().offer(batch.shared().cloned());
+    let replayed = keys.replay_records(batch.bytes());
+    keys.store_mut().offer(None);
+    replayed?;
     Ok(keys.log_mut().expect("a running node has a log").append_raw(batch)?)
 }

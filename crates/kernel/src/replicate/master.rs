@@ -214,8 +214,9 @@ impl Mastership {
         self.is_following
     }
 
-    /// Whether every member of the set has `op`.
+    /// Whether every member of the set has `op`. The question keeps the pauses of replicas short.
     pub(super) fn is_held_by_all(&self, op: u64) -> bool {
+        self.replicas.note_work();
         let others = self.guard.set().members.iter().filter(|member| **member != self.own);
         others.into_iter().all(|member| self.replicas.held(*member) >= op)
     }
@@ -296,6 +297,8 @@ impl Mastership {
     /// The mastership is over.
     pub(super) fn end(&mut self, around: &mut Surroundings<'_>) {
         self.unbind(around);
+        around.keys.commit();
+        self.replicas.feed(around.keys.newest_op(), around.env.tick);
         self.replicas.close_all();
         around.env.counters.repl_bytes_out += self.replicas.take_sent();
     }
@@ -455,13 +458,37 @@ impl Replication {
         }
     }
 
+    /// See [`Replicas::feed`].
+    #[inline]
+    pub(crate) fn feed_replicas(&mut self, committed: u64, now: Tick) {
+        if let Role::Master(mastership) = &mut self.role {
+            mastership.replicas.feed(committed, now);
+        }
+    }
+
+    /// See [`Replicas::finish`].
+    pub(crate) fn finish_links(&self) {
+        if let Role::Master(mastership) = &self.role {
+            mastership.replicas.finish();
+        }
+    }
+
+    /// See [`Replicas::listen`].
+    pub(crate) fn listen_to_replicas(&self) {
+        if let Role::Master(mastership) = &self.role {
+            mastership.replicas.listen();
+        }
+    }
+
     /// A master's share of the turn.
     pub(super) fn act_as_master(&mut self, around: &mut Surroundings<'_>, now: Tick) {
         let is_running = matches!(self.data, Data::Running);
         let may_serve = is_running && self.may_act_as_master(now);
         let Role::Master(mastership) = &mut self.role else { return };
         mastership.take_heard(around);
-        if mastership.guard.waits() || !around.front.blocking.quorums().is_empty() {
+        // A switchover holds writes until the successor has them all.
+        let is_fenced = around.env.holds.fence_until.is_some();
+        if mastership.guard.waits() || is_fenced || !around.front.blocking.quorums().is_empty() {
             mastership.replicas.note_waiting(now);
         }
         let newest = around.keys.newest_op();

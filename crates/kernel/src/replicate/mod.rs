@@ -266,7 +266,12 @@ impl Replication {
     #[cold]
     fn has_promises(&self, now: Tick) -> bool {
         let Role::Master(mastership) = &self.role else { return false };
-        mastership.promised_until().is_some_and(|until| now < until)
+        let is_promised = || mastership.promised_until().is_some_and(|until| now < until);
+        is_promised() || {
+            // A promise may have come during a long command.
+            mastership.replicas.listen();
+            is_promised()
+        }
     }
 
     /// The newest op whose replies may leave, where this node is through with `here`.
@@ -297,9 +302,13 @@ impl Replication {
             return Duration::from_millis(BIND_RETRY_MS);
         }
         let farewell = self.farewell.as_ref().map_or(Duration::MAX, |farewell| farewell.left(now));
+        let due = match &self.role {
+            Role::Replica(upstream) => upstream.ack_due(now).min(farewell),
+            Role::None | Role::Master(_) => farewell,
+        };
         match self.lease.ms_left(now) {
-            Some(left) if left > 0 => farewell.min(Duration::from_millis(left.unsigned_abs())),
-            _ => farewell,
+            Some(left) if left > 0 => due.min(Duration::from_millis(left.unsigned_abs())),
+            _ => due,
         }
     }
 
@@ -570,7 +579,7 @@ impl Replication {
         Ok(())
     }
 
-    /// A replica asked for the log: its socket leaves the executor and gets threads of its own.
+    /// A replica asked for the log: its socket leaves the driver and gets a sender thread.
     pub(crate) fn attach(&mut self, around: &mut Surroundings<'_>, token: Token, ask: Ask) {
         let (Role::Master(mastership), Some(log)) = (&mut self.role, around.keys.log()) else {
             around.front.net.close(token);
@@ -578,6 +587,7 @@ impl Replication {
         };
         let is_new = ask.request.part.is_none();
         let attached = around.front.net.detach(token).and_then(|detached| {
+            around.front.net.wake_on_input(detached.stream.socket())?;
             let connection = ReplicaConnection {
                 node: ask.node,
                 request: ask.request,

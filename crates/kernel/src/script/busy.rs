@@ -70,6 +70,7 @@ impl NodeContext<'_> {
                     self.forget(token);
                 }
                 Event::Woken => {
+                    self.node.replication.iter().for_each(|role| role.listen_to_replicas());
                     while let Some(token) = self.node.welcome_arrival() {
                         heard.push(token);
                     }

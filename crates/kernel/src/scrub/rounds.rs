@@ -21,7 +21,7 @@ pub(crate) fn poll(env: &Environment, role: Option<&Replication>, keys: &mut Key
     if !keys.scrub.is_walking() && is_due(&mut keys.scrub, env, role, now) {
         begin(env, role, keys, now);
     }
-    let others = Others::of(&env.counters, keys.newest_op());
+    let others = Others::of(&env.counters, keys.followed_op());
     let (store, scrub) = keys.store_and_scrub();
     if scrub.step(store, others) {
         scrub.compare(env.now);

@@ -1,5 +1,8 @@
 //! The executor gives each part of the node its share of a turn, and then resumes the clients that the part has released.
 
+use std::time::Duration;
+
+use base::Tick;
 use binlog::OpenError;
 use net::Token;
 
@@ -7,12 +10,66 @@ use super::Executor;
 use crate::clock::monotonic_clock;
 use crate::execute::ExecutionContext;
 use crate::interop::source::serve;
+use crate::scrub;
 use crate::stop::TimeoutReply;
 use crate::tracking::Current;
 
+/// Between two looks at the disk for clients that wait for the disk (WAITAOF).
+const DISK_PATIENCE: Duration = Duration::from_millis(10);
+/// The parts rest for this long if none of them has a deadline within [`NEAR_DEADLINE`], ms.
+const REST_MS: u64 = 10;
+const NEAR_DEADLINE: Duration = Duration::from_millis(100);
+/// Longer than any wait of the executor.
+const FAR_DEADLINE: Duration = Duration::from_secs(60);
+
 impl Executor {
+    /// Polls all parts. Idle parts then rest: a small turn finds its caches cold, so even an empty poll is expensive.
+    /// Each wake, each new or closed connection and each command that can reach a part ends the rest.
+    #[inline(never)]
+    pub(super) fn tend_parts(&mut self) {
+        let now = self.node.env.tick;
+        self.node.parts_rest_until = Some(now.plus_ms(REST_MS));
+        self.node.checkpointer.poll(&self.node.env, &mut self.node.front, &mut self.keys);
+        self.node.tend_bus();
+        self.node.front.tend_access();
+        if !self.node.front.requests.is_empty() {
+            self.context().carry_out_requests();
+        }
+        self.replicate();
+        self.move_slots();
+        let is_global = self.node.regions.is_active(&self.keys);
+        if is_global {
+            self.tend_regions();
+        }
+        self.node.draw_cut(&mut self.keys);
+        scrub::rounds::poll(&self.node.env, self.node.replication.as_deref(), &mut self.keys);
+        self.node.top_keys.poll(&self.node.env, &self.keys);
+        self.answer_waiting();
+        let patience = self.patience_of_parts(now);
+        self.parts_due = now.plus_ms(patience.min(FAR_DEADLINE).as_millis() as u64);
+        if is_global || !self.node.moves.is_idle() || patience <= NEAR_DEADLINE {
+            self.node.parts_rest_until = None;
+        }
+    }
+
+    /// The time until the earliest deadline of a part.
+    pub(super) fn patience_of_parts(&self, now: Tick) -> Duration {
+        let node = &self.node;
+        let mut patience = node.checkpointer.patience().min(self.keys.scrub.patience());
+        if let Some(role) = &node.replication {
+            patience = patience.min(role.patience(now));
+            if !node.participant.is_idle(&self.keys) {
+                patience = patience.min(node.participant.patience());
+            }
+        }
+        if !node.front.blocking.quorums().is_empty() {
+            patience = patience.min(DISK_PATIENCE);
+        }
+        patience.min(node.moves.patience()).min(node.regions.patience())
+    }
+
     /// Advances the node's role in its cluster.
-    pub(super) fn replicate(&mut self) {
+    fn replicate(&mut self) {
         if self.node.replication.is_none() {
             return;
         }
@@ -37,7 +94,7 @@ impl Executor {
     }
 
     /// Answers the clients whose WAIT is over because enough nodes have their writes.
-    pub(super) fn answer_waiting(&mut self) {
+    fn answer_waiting(&mut self) {
         if self.node.front.blocking.quorums().is_empty() {
             return;
         }
@@ -68,7 +125,7 @@ impl Executor {
     }
 
     /// Advances the moves of slots.
-    pub(super) fn move_slots(&mut self) {
+    fn move_slots(&mut self) {
         if self.node.moves.is_idle() {
             return;
         }
@@ -84,7 +141,7 @@ impl Executor {
 
     /// Follows the order of a global instance, ends batches, and forgets settled stamps.
     #[cold]
-    pub(super) fn tend_regions(&mut self) {
+    fn tend_regions(&mut self) {
         let now = monotonic_clock();
         let may_write = self.node.may_mark(&self.keys, now);
         let node = &mut self.node;
@@ -98,6 +155,7 @@ impl Executor {
             return;
         }
         let is_leaving = node.follower.failover.is_some() || node.departure.is_waiting();
+        node.parts_rest_until = None;
         let (parts, mut around) = node.split(&mut self.keys);
         serve::serve_replicas(&mut around, parts.replication.is_some(), is_leaving);
         for token in self.node.front.source.tokens().collect::<Vec<Token>>() {

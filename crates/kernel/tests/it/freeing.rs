@@ -552,7 +552,6 @@ fn large_buffers() {
     check(&mut bench, "INCR", &[b"INCR", b"k"]);
     check(&mut bench, "DEL", &[b"DEL", b"k", b"d"]);
     bench.call(&[b"SET", b"k", &value]);
-    bench.bury();
     let mut other = connect(bench.address);
     let mut worst = Worst::default();
     let mut request = Vec::new();
@@ -563,6 +562,9 @@ fn large_buffers() {
         list.lines().any(|line| line.contains("cmd=get") && !line.contains("omem=0 "))
     };
     while !is_full(&mut bench) {}
+    // The replies share the value, and are its last owners from now on.
+    bench.run(b"DEL k");
+    bench.bury();
     drop(other);
     while is_full(&mut bench) {
         bench.turn(&mut worst);

@@ -4,6 +4,8 @@
 
 #[path = "../../../../fuzz/src/aof.rs"]
 mod aof;
+#[path = "../../../../fuzz/src/entries.rs"]
+mod entries;
 #[path = "../../../../fuzz/src/mutate.rs"]
 pub(crate) mod mutate;
 #[path = "../../../../fuzz/src/rdb.rs"]
@@ -17,26 +19,34 @@ use mutate::Mutator;
 pub(crate) use targets::is_about_data;
 use targets::{ALL, Target};
 
-/// Inputs of each target; those that go through a node are dearer.
+/// Inputs of each target; those that go through a node or a model are dearer.
 const RUNS: usize = 3000;
-const RUNS_OF_NODES: usize = 250;
+const DEAR_RUNS: usize = 250;
 
-fn needs_node(target: &Target) -> bool {
-    matches!(target.name, "restore" | "hyperloglog" | "acl" | "lua" | "commands" | "script" | "aof")
+fn is_dear(target: &Target) -> bool {
+    matches!(
+        target.name,
+        "restore" | "hyperloglog" | "acl" | "lua" | "commands" | "script" | "aof" | "entries"
+    )
 }
 
 fn play(target: &Target) {
     let seeds = (target.seeds)();
     seeds.iter().for_each(|seed| (target.run)(seed));
     let mut mutator = Mutator::new(1, seeds);
-    for _ in 0..if needs_node(target) { RUNS_OF_NODES } else { RUNS } {
+    for _ in 0..if is_dear(target) { DEAR_RUNS } else { RUNS } {
         (target.run)(&mutator.next_input());
     }
 }
 
 #[test]
 fn stop_no_decoder() {
-    ALL.iter().filter(|target| !needs_node(target)).for_each(play);
+    ALL.iter().filter(|target| !is_dear(target)).for_each(play);
+}
+
+#[test]
+fn entries_behave_like_plain_maps() {
+    play_named("entries");
 }
 
 fn play_named(name: &str) {

@@ -24,6 +24,8 @@ const LONG_MS: u64 = 600_000;
 /// A replica of node 1 that says that it lives, and reads when it is told to.
 pub(crate) struct Laggard {
     socket: TcpStream,
+    /// The frames of padding that were read.
+    paddings: usize,
     over: Option<mpsc::Sender<()>>,
     acks: Option<JoinHandle<()>>,
 }
@@ -52,7 +54,7 @@ impl Laggard {
                 }
             }
         });
-        Laggard { socket, over: Some(over), acks: Some(acks) }
+        Laggard { socket, paddings: 0, over: Some(over), acks: Some(acks) }
     }
 
     /// Reads records until op `newest`, and checks that none is missing. Returns each allowed pause with the op after it.
@@ -78,6 +80,7 @@ impl Laggard {
                 if let Frame::Pace { delay_ms } = frame {
                     pauses.push((delay_ms, at + 1));
                 }
+                self.paddings += usize::from(matches!(frame, Frame::Padding(_)));
                 if let Frame::Records(mut records) = frame {
                     while !records.is_empty() {
                         let (record, length) = Record::decode(records).unwrap();
@@ -129,9 +132,28 @@ fn a_replica_may_pause_only_if_it_has_asked_and_no_reply_waits() {
         );
     };
     check("async", "PING", &[b"PACE"], &[(5, 1)]);
+    check("async", "PING", &[b"PACE", b"GATHER"], &[(50, 1)]);
     check("async", "PING", &[], &[]);
     check("async", "WAIT 1 20", &[b"PACE"], &[]);
     check("sync", "PING", &[b"PACE"], &[]);
+}
+
+#[test]
+fn a_master_ends_the_pause_of_a_replica_when_a_client_begins_to_wait() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, _agent, mut client) = master(dir.path(), &[]);
+    let mut laggard = Laggard::start(&node, 2, 1, &[b"PACE", b"GATHER"]);
+    let (mut allowance, mut unread) = (Vec::new(), [0; 4096]);
+    Frame::Pace { delay_ms: 50 }.encode(&mut allowance);
+    eventually("the master allows pauses", || {
+        let count = laggard.socket.peek(&mut unread).unwrap();
+        unread[..count].windows(allowance.len()).any(|bytes| bytes == allowance).then_some(())
+    });
+    for command in ["SET k 1", "WAIT 1 20", "SET k 2"] {
+        call(&mut client, command);
+    }
+    let pauses: Vec<u64> = laggard.read_until(2).into_iter().map(|(ms, _)| ms).collect();
+    assert_eq!((pauses, laggard.paddings), (vec![50, 0], 1));
 }
 
 /// Several times as much is written as the log keeps in memory, and nothing of it is read meanwhile.

@@ -194,6 +194,7 @@ fn slots_move_while_clients_write() {
     shards.copy();
 
     assert!(shards.state(1).keys > 400, "they are there");
+    assert!(shards.say(0, "INFO persistence").contains("rdb_saves:0\r\n"), "no checkpoint");
     let moved = format!("MOVED 5061 {}", shards.at[0]);
     for (line, expect) in [
         ("DBSIZE", "Integer(0)"),
@@ -285,12 +286,17 @@ fn the_stream_ends_at_the_fence_until_that_is_lifted() {
 fn a_copy_that_differs_is_never_taken_for_complete() {
     let dir = tempfile::tempdir().unwrap();
     let mut shards = Shards::start(dir.path());
-    assert_eq!(shards.say(0, "SET bar value"), "OK");
-    shards.fence(false);
-    // The image is new enough for the move, and the log does not say what happens after it.
-    assert_eq!(shards.say(0, "SAVE"), "OK");
-    shards.agents[0].order("FLIP 0 bar");
+    let limit = |bytes: u64| {
+        let params = format!(r#"{{"full-sync-bytes-per-second":"{bytes}"}}"#);
+        format!(r#"SETTINGS {{"instance":"shop","params":{params},"users":{{}}}}"#)
+    };
+    assert_eq!(shards.say(0, "SETRANGE bar 3000000 x"), "Integer(3000001)");
+    // Only the first part of the image passes. The value then changes without an op in the log.
+    shards.agents[0].order(&limit(1024));
     shards.begin_copy();
+    shards.until(1, |state| state.keys == 1);
+    shards.agents[0].order("FLIP 0 bar");
+    shards.agents[0].order(&limit(0));
     let state = shards.until(1, |state| ["lost", "following"].contains(&state.stage.as_str()));
     assert_eq!((state.stage.as_str(), state.op), ("lost", 0));
     assert!(state.error.unwrap().contains("5061"));

@@ -54,6 +54,39 @@ fn a_replica_follows_from_memory_and_after_a_restart_from_disk() {
 }
 
 #[test]
+fn a_long_string_is_shared_and_an_edit_reaches_no_earlier_reply_or_record() {
+    let (dir, [one, two], [mut first, mut second]) = two_nodes();
+    let mut client = first.make_master(1, free_endpoint(), LONG_MS);
+    second.make_replica(1, &one);
+    let mut values = Vec::new();
+    for length in [64 << 10, 100_000, 1_000_000, 1 << 20, 9_000_000] {
+        let (key, mut value): (_, Vec<u8>) =
+            (length.to_string(), (0..length).map(|at| (at % 251) as u8).collect());
+        // The request is held at first, and must keep its buffer meanwhile.
+        client.say("CLIENT PAUSE 20 WRITE");
+        client.call(&[b"SET", key.as_bytes(), &value]).unwrap();
+        let get = format!("GET {key}");
+        let edit = format!("SETRANGE {key} 1 x");
+        client.ask_all(&["CLIENT REPLY SKIP", &get, &get, "MULTI", &get, "EXEC", &edit, &get]);
+        let replies: [Response; 6] = std::array::from_fn(|_| client.hear());
+        assert!(replies[0].as_bytes() == Some(&value), "{length}");
+        assert!(replies[3] == Response::Array(vec![replies[0].clone()]), "{length}");
+        value[1] = b'x';
+        assert!(replies[5].as_bytes() == Some(&value), "{length}");
+        values.push((key, value));
+    }
+    assert_eq!(client.say("WAIT 1 0"), Response::Integer(1));
+    let check = |mut reader: Client| {
+        for (key, value) in &values {
+            assert!(reader.say(&format!("GET {key}")).as_bytes() == Some(value), "{key}");
+        }
+    };
+    check(second.make_master(2, free_endpoint(), LONG_MS));
+    let two = two.restart(dir.path());
+    check(two.agent().make_master(3, free_endpoint(), LONG_MS));
+}
+
+#[test]
 fn clients_read_from_a_replica_until_it_becomes_something_else() {
     let (_dir, [one, two], [mut first, mut second]) = two_nodes();
     let mut client = first.make_master(1, free_endpoint(), LONG_MS);
@@ -496,7 +529,7 @@ fn no_master_has_half_a_group() {
     let dir = tempfile::tempdir().unwrap();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let (done, until_done) = std::sync::mpsc::channel::<()>();
+    let (go_on, until_told) = std::sync::mpsc::channel::<()>();
     let (seen, until_seen) = std::sync::mpsc::channel::<String>();
     let thread = std::thread::spawn(move || {
         let accept = || {
@@ -514,12 +547,14 @@ fn no_master_has_half_a_group() {
         let push = Effect::ListPush { key: b"whole", end: End::Tail, values: vec![b"1"] };
         let mut answer = b"+CONTINUE 0\r\n".to_vec();
         answer.extend(frame_of(1, &[set(b"whole")]));
-        answer.extend(frame_of(2, &[set(b"half"), push]));
         std::io::Write::write_all(&mut socket, &answer).unwrap();
+        // Frames that arrive together become one batch, which is taken whole or not at all.
+        until_told.recv().unwrap();
+        std::io::Write::write_all(&mut socket, &frame_of(2, &[set(b"half"), push])).unwrap();
         let (_socket, asked) = accept();
         seen.send(asked).unwrap();
-        // It never gets the answer.
-        let _ = until_done.recv();
+        // The replica never gets the answer.
+        let _ = until_told.recv();
     });
     let one = Node::start_plain(dir.path(), 1, &[]);
     let mut first = one.agent();
@@ -527,6 +562,8 @@ fn no_master_has_half_a_group() {
     let why = |state: &api::NodeState| {
         state.link.as_ref().and_then(|link| link.why_down.clone()).unwrap_or_default()
     };
+    first.until(|state| state.opid == 1);
+    go_on.send(()).unwrap();
     let state = first.until(|state| why(state).contains("op 3 does not fit"));
     assert_eq!((state.phase, state.opid), (NodePhase::Waiting, 1));
     let asked = until_seen.recv().unwrap();
@@ -535,7 +572,7 @@ fn no_master_has_half_a_group() {
     assert_eq!(call(&mut client, "EXISTS whole"), Response::Integer(1));
     assert_eq!(call(&mut client, "EXISTS half"), Response::Integer(0));
     assert_eq!(first.state().opid, 1);
-    drop(done);
+    drop(go_on);
     thread.join().unwrap();
 }
 
@@ -613,4 +650,14 @@ fn clients_cannot_end_the_links_of_the_cluster() {
     assert_ne!(own, node.address.to_string());
     // Its connection is the one that it had.
     assert_eq!(agent.state().role, NodeRole::Master);
+}
+
+#[test]
+fn a_node_notifies_an_idle_agent_of_the_first_write() {
+    let (_dir, node, mut agent) = one_node();
+    let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
+    let mut idle = node.agent().into_link();
+    idle.say("POLLUX STATE NOTIFY");
+    client.say("SET key 1");
+    assert_eq!(text(&idle.receive().unwrap().0), "CHANGED");
 }

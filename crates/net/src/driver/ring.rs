@@ -65,6 +65,7 @@ impl Driver {
             }
             _ => {
                 (connection.reception, connection.short_reads) = (Reception::Announced, 0);
+                connection.watches_room = true;
                 self.poll.add_source_both(connection.socket.source(), source_of(token))
             }
         }

@@ -3,10 +3,11 @@
 
 use std::{io, mem};
 
-use super::{CloseReason, Driver, Event, LISTENER_BIT, Token, find, token_of};
+use super::{CloseReason, Driver, Event, LISTENER_BIT, Token, find, source_of, token_of};
 use crate::connection::{Progress, Reception};
 use crate::listener::ListenerId;
 use crate::poll::Ready;
+use crate::socket::Socket;
 
 impl Driver {
     pub(super) fn handle(&mut self, announced: Ready, events: &mut Vec<Event>) {
@@ -115,6 +116,7 @@ impl Driver {
         let result = connection.write();
         let bytes = before - connection.output.pending();
         self.note_sent(token, bytes);
+        let result = result.and_then(|progress| self.watch_room(token).map(|()| progress));
         let Some(connection) = self.get_mut(token) else { return };
         let reason = match result {
             Ok(Progress::More) => {
@@ -129,6 +131,18 @@ impl Driver {
             Err(error) => CloseReason::Failed(error),
         };
         self.close_later(token, reason);
+    }
+
+    /// Asks for the room in a Unix socket only while the socket is full. Otherwise each read of the peer would wake this thread
+    /// (`unix_write_space` in Linux). TCP announces room only after a write has found none.
+    fn watch_room(&mut self, token: Token) -> io::Result<()> {
+        let Some(connection) = find(&mut self.connections, token) else { return Ok(()) };
+        let is_wanted = connection.write_blocked;
+        if connection.watches_room == is_wanted || !matches!(connection.socket, Socket::Unix(_)) {
+            return Ok(());
+        }
+        connection.watches_room = is_wanted;
+        self.poll.watch_room(connection.socket.source(), source_of(token), is_wanted)
     }
 
     /// Bytes of a connection's output are in the kernel's hands.

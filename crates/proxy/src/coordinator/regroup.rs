@@ -67,7 +67,10 @@ fn run_rounds(caller: Caller<'_>) {
             Attempt::new(caller, id.advance(), view.confirmed_version(), client, Batch::new());
         let result = caller.block_on(round(&mut attempt, &shards, groups));
         match caller.block_on(attempt.finish(result)) {
-            Ok(Slot::COUNT) => return info!(%groups, "keep-together is in force"),
+            Ok(Round { end: Slot::COUNT, .. }) => {
+                return info!(%groups, "keep-together is in force");
+            }
+            Ok(Round { is_unused: true, .. }) => {}
             Ok(_) => thread::sleep(Duration::from_millis(
                 Regroup::REST_FACTOR * (hub.now_ms() - began_ms + 2),
             )),
@@ -80,15 +83,25 @@ fn run_rounds(caller: Caller<'_>) {
     }
 }
 
-/// Regroups the next range of plain slots, and returns the end of that range.
+/// The outcome of a round.
+struct Round {
+    /// The end of the regrouped range of plain slots.
+    end: usize,
+    /// No master has clients that need a rest.
+    is_unused: bool,
+}
+
+/// Regroups the next range of plain slots.
 async fn round(
     attempt: &mut Attempt<Caller<'_>>,
     shards: &[ShardId],
     groups: &KeyGroups,
-) -> Result<usize, Failure> {
-    let mut range = Slot::COUNT..Slot::COUNT;
+) -> Result<Round, Failure> {
+    let (mut range, mut is_unused) = (Slot::COUNT..Slot::COUNT, true);
     for shard in shards {
         let reply = step(attempt, *shard, Regroup::Measure(groups.clone())).await?;
+        // A master of 0.4.0 sends only the range.
+        is_unused &= matches!(decode::<(Option<Range<usize>>, bool)>(&reply), Some((_, true)));
         if let Some(own) = decode::<Option<Range<usize>>>(&reply).ok_or(Failure::Unavailable)? {
             range = range.start.min(own.start)..range.end.min(own.end);
         }
@@ -108,7 +121,7 @@ async fn round(
         }
         step(attempt, shard, Regroup::Import(dump)).await?;
     }
-    Ok(range.end)
+    Ok(Round { end: range.end, is_unused })
 }
 
 async fn step(

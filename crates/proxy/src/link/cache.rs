@@ -49,7 +49,7 @@ impl HotKeys {
     /// Takes this worker's share of `proxy-cache-bytes`.
     pub(crate) fn apply_settings(&mut self, net: &mut Driver, env: &Env) {
         let settings = &env.view.settings;
-        let share = settings.cache_bytes / settings.threads.max(env.hub.workers());
+        let share = settings.cache_bytes / env.view.threads().max(env.hub.workers());
         // A cached reply has no log position, so a replica could show the client an older value afterwards.
         let bytes_max = if settings.replica_reads.are_on { 0 } else { share };
         if bytes_max != self.cache.bytes_max() {

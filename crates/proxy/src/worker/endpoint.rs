@@ -48,7 +48,7 @@ impl Endpoint {
         let is_wanted = env.view.phase == Phase::Serving
             && !env.view.routes.shards.is_empty()
             && env.view.health.unfit.is_none()
-            && env.number < settings.threads;
+            && env.number < env.view.threads();
         let plain = Some(settings.listen).filter(|_| is_wanted && !settings.is_tls_only);
         let tls = settings.tls.as_ref().filter(|_| is_wanted);
         let mut trouble = tls.and_then(|tls| tls.trouble.clone());

@@ -68,10 +68,9 @@ fn change(
 ) -> Result<Option<usize>, ApplyError> {
     let limits = target.env.thresholds;
     let Some(entry) = target.find(Kind::Hash, what)? else { return Ok(None) };
-    let hash = entry.hash_mut().expect("an entry of this kind was found");
-    let had_deadlines = hash.has_deadlines();
-    let count = run(hash, &limits);
-    let (has_deadlines, is_empty) = (hash.has_deadlines(), hash.is_empty());
+    let (had_deadlines, count, has_deadlines, is_empty) = entry.edit(|hash: &mut Hash| {
+        (hash.has_deadlines(), run(hash, &limits), hash.has_deadlines(), hash.is_empty())
+    });
     target.db.index_fields(target.place, had_deadlines, has_deadlines);
     if is_empty {
         target.remove();

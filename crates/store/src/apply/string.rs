@@ -8,7 +8,8 @@ use crate::value::{Body, Kind, StringRef, Value};
 
 pub(super) fn set(target: Target<'_>, value: &[u8], expiry: Expiry) -> Outcome {
     let Target { db, env, key, place } = target;
-    db.assign(env, place, key, Body::string(value), expiry);
+    let body = env.string(value);
+    db.assign(env, place, key, body, expiry);
     Outcome::count(value.len())
 }
 

@@ -44,7 +44,15 @@ impl<'a> Mover<'a> {
 
     /// Whether the allocation that holds `value` is to move. The caller then makes a copy, and frees the original after that.
     pub(crate) fn wants<T: ?Sized>(&mut self, value: &T) -> bool {
-        let is_wanted = self.slabs.is_none_or(|slabs| slabs.is_sparse(value));
+        self.count(self.slabs.is_none_or(|slabs| slabs.is_sparse(value)))
+    }
+
+    /// As [`wants`](Self::wants) for an allocation of [`heap`](crate::memory::heap), which begins with `first`.
+    pub(crate) fn wants_place<T>(&mut self, first: &T, bytes: usize) -> bool {
+        self.count(self.slabs.is_none_or(|slabs| slabs.is_sparse_place(first, bytes)))
+    }
+
+    fn count(&mut self, is_wanted: bool) -> bool {
         *if is_wanted { &mut self.tally.hits } else { &mut self.tally.misses } += 1;
         is_wanted
     }

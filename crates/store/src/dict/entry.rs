@@ -1,43 +1,50 @@
 //! An entry of the keyspace: key, value, expiry and access clock in one allocation.
 //!
 //! ```text
-//!   ┌ flags u8 ┬ clock u24 ┬ key length u16 ┬ value length u16 ┐ 8 bytes
-//!   ├ expiry u64, if any ──────────────────────────────────────┤ aligned to 8
-//!   ├ held: i64, Box<Vec<u8>>, List, Hash, Set, Zset, Stream ──┤ unless the value is inline
-//!   ├ key length u32, if above 65,535 ┬ key ... ┬ inline value ┤
-//!   └─────────────────────────────────┴─────────┴──────────────┘
-//!   flags: bits 0-2 form of the value, 3 expiry, 4 snapshot parity, 5 wide key, 6 value taken, 7 in a strand
+//!   ┌ flags u8 ┬ clock u24 ┬ key length u8 ┬ inline length u8 ─┐ 6 bytes; if wide: inline length u16
+//!   ├ expiry u64, if any ──────────────────────────────────────┤
+//!   ├ held: i64, Box<Buffer>, List, Hash, Set, Zset, Stream ───┤ unless the value is an inline string
+//!   ├ key length u32, if wide ┬ key ... ┬ inline bytes ────────┤ a string, or the room of a small collection
+//!   └─────────────────────────┴─────────┴──────────────────────┘
+//!   flags: bits 0-2 form of the value, 3 expiry, 4 snapshot parity, 5 wide, 6 value taken, 7 in a strand
 //! ```
 //!
-//! So a 16-byte key with a 64-byte string takes 88 bytes, with an expiry 96: one size class of jemalloc.
+//! So a key of 14 bytes with a string of 64 bytes takes 84 bytes.
+//!
+//! A small hash, set or sorted set is held like a large one, but its listpack or intset lies in a room that the entry
+//! lends to it ([`ThinBytes::move_to`]). Readers see no difference.
 //!
 //! Invariants
-//! - The allocation has exactly the size that the header tells ([`Entry::layout`]).
+//! - The allocation has exactly the size that the header tells ([`size`]).
 //! - The held value is of the type that the form tells. The entry drops it, unless bit 6 says that it was moved
 //!   out; such an entry is only replaced or dropped.
-//! - `value length` is the length of the inline value; 0 in the other forms.
+//! - No collection leaves this module while its bytes lie in a room.
 //!
 //! This module is one of the few with `unsafe`; it offers only safe functions.
 
-use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::marker::PhantomData;
 use std::ptr::NonNull;
 
 use base::UnixMs;
+use base::buffer::{Buffer, Shared};
+use wire::thin::{OWN_ALIGNMENT, ThinBytes};
 
+use super::pointers::Address;
 use super::{Item, hash_of};
 use crate::defrag::{Cursor, Mover};
+use crate::memory::heap;
 use crate::value::{Body, INLINE_BYTES_MAX, Kind, StringRef, Value};
 use crate::{Hash, List, Set, Stream, Zset};
 
-#[repr(C, align(8))]
+#[repr(C)]
 struct Head {
     flags: u8,
     clock: [u8; 3],
-    key_length: u16,
-    value_length: u16,
+    lengths: [u8; 2],
 }
 
+/// Longest listpack or intset that lies in its entry. Each growth copies the entry.
+const ROOM_BYTES_MAX: usize = 254;
 const HEAD_BYTES: usize = size_of::<Head>();
 const EXPIRY_BYTES: usize = 8;
 const WIDE_BYTES: usize = 4;
@@ -45,7 +52,7 @@ const WIDE_BYTES: usize = 4;
 const FORM: u8 = 0b0000_0111;
 const HAS_EXPIRY: u8 = 0b0000_1000;
 const PARITY: u8 = 0b0001_0000;
-const WIDE_KEY: u8 = 0b0010_0000;
+const WIDE: u8 = 0b0010_0000;
 const TAKEN: u8 = 0b0100_0000;
 const IN_STRAND: u8 = 0b1000_0000;
 
@@ -61,131 +68,192 @@ mod form {
     pub(super) const STREAM: u8 = 7;
 }
 
-/// Bytes of the held value by form. All are multiples of 8, so that what follows is aligned.
-const HELD_BYTES: [usize; 8] = [
-    0,
-    size_of::<i64>(),
-    size_of::<Box<Vec<u8>>>(),
-    size_of::<List>(),
-    size_of::<Hash>(),
-    size_of::<Set>(),
-    size_of::<Zset>(),
-    size_of::<Stream>(),
-];
+/// A collection that can lie in its entry.
+pub(crate) trait Collection {
+    const FORM: u8;
 
-/// Key, value, expiry and clock behind a pointer of 8 bytes.
-pub struct Entry {
-    head: NonNull<Head>,
-    owns: PhantomData<Body<'static>>,
+    fn storage(&mut self) -> Option<&mut ThinBytes>;
 }
 
-// SAFETY: an entry owns everything it points to, and all of that is Send.
-unsafe impl Send for Entry {}
-// SAFETY: shared references only read, and everything in an entry is Sync.
-unsafe impl Sync for Entry {}
+macro_rules! collection {
+    ($type:ident, $form:ident) => {
+        impl Collection for $type {
+            const FORM: u8 = form::$form;
+
+            #[inline]
+            fn storage(&mut self) -> Option<&mut ThinBytes> {
+                $type::storage(self)
+            }
+        }
+    };
+}
+
+collection!(Hash, HASH);
+collection!(Set, SET);
+collection!(Zset, ZSET);
+
+/// A held integer, without alignment.
+type Int = [u8; 8];
+
+/// Where a held value of this type begins in an entry without an expiry. An expiry keeps the alignment.
+const fn held_offset<T>() -> usize {
+    assert!(align_of::<T>() <= EXPIRY_BYTES);
+    HEAD_BYTES.next_multiple_of(align_of::<T>())
+}
+
+/// By form: where the held value ends in an entry without an expiry, and its alignment.
+const HELD: [(usize, usize); 8] = {
+    const fn of<T>() -> (usize, usize) {
+        (held_offset::<T>() + size_of::<T>(), align_of::<T>())
+    }
+    [
+        of::<()>(),
+        of::<Int>(),
+        of::<Box<Buffer>>(),
+        of::<List>(),
+        of::<Hash>(),
+        of::<Set>(),
+        of::<Zset>(),
+        of::<Stream>(),
+    ]
+};
+
+/// Key, value, expiry and clock behind a pointer of 6 bytes.
+pub struct Entry {
+    head: Address,
+    owns: PhantomData<Body<'static>>,
+}
 
 impl Entry {
     /// Panics when the key is 4 GiB or longer (an argument of a command is shorter), or when an inline
     /// body breaks its bound.
     pub fn new(key: &[u8], expiry: Option<UnixMs>, body: Body<'_>) -> Entry {
-        let (form, inline): (u8, &[u8]) = match &body {
-            Body::Inline(bytes) => (form::INLINE, bytes),
-            Body::Int(_) => (form::INT, &[]),
-            Body::Large(_) => (form::LARGE, &[]),
-            Body::List(_) => (form::LIST, &[]),
-            Body::Hash(_) => (form::HASH, &[]),
-            Body::Set(_) => (form::SET, &[]),
-            Body::Zset(_) => (form::ZSET, &[]),
-            Body::Stream(_) => (form::STREAM, &[]),
-        };
-        let entry = Entry::build(form, key, expiry, inline);
-        let held = entry.held_address();
-        // SAFETY: `build` left room for the type of this form there, aligned to 8; nothing was there before.
-        unsafe {
-            match body {
-                Body::Inline(_) => {}
-                Body::Int(number) => held.cast().write(number),
-                Body::Large(bytes) => held.cast().write(bytes),
-                Body::List(list) => held.cast().write(list),
-                Body::Hash(hash) => held.cast().write(hash),
-                Body::Set(set) => held.cast().write(set),
-                Body::Zset(zset) => held.cast().write(zset),
-                Body::Stream(stream) => held.cast().write(stream),
+        let flags = if expiry.is_some() { HAS_EXPIRY } else { 0 };
+        let entry = match body {
+            Body::Inline(bytes) => {
+                let entry = Entry::build(flags | form::INLINE, key, (), bytes.len());
+                let (from, to) = (NonNull::from(bytes).cast(), entry.at(entry.inline_offset()));
+                // SAFETY: `build` has left this many bytes after the key.
+                unsafe { to.copy_from_nonoverlapping(from, bytes.len()) };
+                entry
             }
+            Body::Int(number) => Entry::build(flags | form::INT, key, number.to_ne_bytes(), 0),
+            Body::Large(bytes) => Entry::build(flags | form::LARGE, key, bytes, 0),
+            Body::List(list) => Entry::build(flags | form::LIST, key, list, 0),
+            Body::Hash(hash) => Entry::build_collection(flags, key, hash),
+            Body::Set(set) => Entry::build_collection(flags, key, set),
+            Body::Zset(zset) => Entry::build_collection(flags, key, zset),
+            Body::Stream(stream) => Entry::build(flags | form::STREAM, key, stream, 0),
+        };
+        entry.with_expiry(expiry)
+    }
+
+    /// Completes an entry that was built with the flag of this expiry.
+    #[inline]
+    fn with_expiry(self, expiry: Option<UnixMs>) -> Entry {
+        if let Some(UnixMs(at)) = expiry {
+            // SAFETY: by the flag, `build` has left 8 bytes after the head.
+            unsafe { self.at(HEAD_BYTES).cast().write_unaligned(at) };
         }
+        self
+    }
+
+    /// Writes all but the expiry and the inline bytes, which the caller must write at once. `T` is the type of the form.
+    #[inline]
+    fn build<T>(flags: u8, key: &[u8], held: T, inline: usize) -> Entry {
+        assert!(inline <= INLINE_BYTES_MAX, "a longer value is not inline");
+        let key_length = u32::try_from(key.len()).expect("a key is shorter than 4 GiB");
+        let (flags, lengths) = match (u8::try_from(key_length), u8::try_from(inline)) {
+            (Ok(key), Ok(inline)) => (flags, [key, inline]),
+            _ => (flags | WIDE, (inline as u16).to_ne_bytes()),
+        };
+        let (memory, at) = (heap::allocate(size(flags, key.len() + inline)), key_offset(flags));
+        // SAFETY: the writes go to the offsets that `size` has added up. The size is a multiple of the held value's
+        // alignment, so the allocation has that alignment.
+        unsafe {
+            memory.cast().write(Head { flags, clock: [0; 3], lengths });
+            memory.add(held_offset::<T>() + expiry_bytes(flags)).cast().write(held);
+            if flags & WIDE != 0 {
+                memory.add(at - WIDE_BYTES).cast().write_unaligned(key_length);
+            }
+            memory.add(at).copy_from_nonoverlapping(NonNull::from(key).cast(), key.len());
+        }
+        Entry { head: Address::of(memory), owns: PhantomData }
+    }
+
+    /// As [`build`](Self::build), with a room if collection and key are short.
+    fn build_collection<T: Collection>(flags: u8, key: &[u8], mut collection: T) -> Entry {
+        let flags = flags | T::FORM;
+        let length = collection.storage().map_or(usize::MAX, |bytes| bytes.with_total().len());
+        if length > ROOM_BYTES_MAX || key.len() > usize::from(u8::MAX) {
+            return Entry::build(flags, key, collection, 0);
+        }
+        let padding = room_padding(key_offset(flags) + key.len());
+        let mut entry = Entry::build(flags, key, collection, padding + length);
+        let (room, _) = entry.room();
+        let bytes = entry.held_mut(T::FORM).and_then(T::storage).expect("the form is compact");
+        // SAFETY: the room has that length. The entry drops or moves the bytes before it is freed.
+        unsafe { bytes.move_to(room) };
         entry
     }
 
-    /// All but the held value, which the caller must write at once.
-    fn build(form: u8, key: &[u8], expiry: Option<UnixMs>, inline: &[u8]) -> Entry {
-        assert!(inline.len() <= INLINE_BYTES_MAX, "a longer value is not inline");
-        let short = u16::try_from(key.len());
-        let wide = u32::try_from(key.len()).expect("a key is shorter than 4 GiB");
-        let head = Head {
-            flags: form
-                | if expiry.is_some() { HAS_EXPIRY } else { 0 }
-                | if short.is_err() { WIDE_KEY } else { 0 },
-            clock: [0; 3],
-            key_length: short.unwrap_or(0),
-            value_length: u16::try_from(inline.len()).expect("inline values are short"),
-        };
-        let layout = Entry::layout(&head, key.len());
-        // SAFETY: the layout has at least the size of the head.
-        let memory = unsafe { alloc(layout) };
-        let Some(memory) = NonNull::new(memory) else { handle_alloc_error(layout) };
-        let (flags, mut at) = (head.flags, key_offset(head.flags));
-        // SAFETY: the writes go to the offsets that `layout` added up, with the 8-byte fields first, so they
-        // are aligned and within the allocation; the sources are other memory.
-        unsafe {
-            memory.cast::<Head>().write(head);
-            if let Some(UnixMs(expiry)) = expiry {
-                memory.add(HEAD_BYTES).cast::<u64>().write(expiry);
-            }
-            if flags & WIDE_KEY != 0 {
-                memory.add(at - WIDE_BYTES).cast::<u32>().write(wide);
-            }
-            memory.add(at).copy_from_nonoverlapping(NonNull::from(key).cast(), key.len());
-            at += key.len();
-            memory.add(at).copy_from_nonoverlapping(NonNull::from(inline).cast(), inline.len());
-        }
-        Entry { head: memory.cast(), owns: PhantomData }
-    }
-
-    fn layout(head: &Head, key_length: usize) -> Layout {
-        let size = key_offset(head.flags) + key_length + usize::from(head.value_length);
-        Layout::from_size_align(size, align_of::<Head>()).expect("4 GiB fit an isize")
+    #[inline]
+    fn size(&self) -> usize {
+        size(self.head().flags, self.key_length() + self.inline_length())
     }
 
     #[inline]
     fn head(&self) -> &Head {
         // SAFETY: the allocation starts with an initialised head.
-        unsafe { self.head.as_ref() }
+        unsafe { self.head.get().as_ref() }
     }
 
     #[inline]
     fn head_mut(&mut self) -> &mut Head {
         // SAFETY: as in `head`, borrowed uniquely.
-        unsafe { self.head.as_mut() }
+        unsafe { self.head.get().as_mut() }
     }
 
     #[inline]
     fn at(&self, offset: usize) -> NonNull<u8> {
-        debug_assert!(offset <= Entry::layout(self.head(), self.key_length()).size());
+        debug_assert!(offset <= self.size());
         // SAFETY: callers pass offsets of fields that the header says are there, so they are within the
-        // allocation or one behind its end (an empty value).
-        unsafe { self.head.cast::<u8>().add(offset) }
+        // allocation or at its end (an empty value).
+        unsafe { self.head.get::<u8>().add(offset) }
     }
 
     #[inline]
     fn key_length(&self) -> usize {
         let head = self.head();
-        if head.flags & WIDE_KEY == 0 {
-            return usize::from(head.key_length);
+        if head.flags & WIDE == 0 {
+            return usize::from(head.lengths[0]);
         }
         let offset = key_offset(head.flags) - WIDE_BYTES;
-        // SAFETY: the flag says that the length stands in front of the key; it is aligned to 4 because
-        // only fields of 8 bytes precede it.
-        unsafe { self.head.cast::<u8>().add(offset).cast::<u32>().read() as usize }
+        // SAFETY: the flag says that the length stands before the key.
+        unsafe { self.head.get::<u8>().add(offset).cast::<u32>().read_unaligned() as usize }
+    }
+
+    #[inline]
+    fn inline_length(&self) -> usize {
+        let &Head { flags, lengths, .. } = self.head();
+        if flags & WIDE == 0 { lengths[1].into() } else { u16::from_ne_bytes(lengths).into() }
+    }
+
+    #[inline]
+    fn inline_offset(&self) -> usize {
+        key_offset(self.head().flags) + self.key_length()
+    }
+
+    #[inline]
+    fn has_room(&self) -> bool {
+        self.form() != form::INLINE && self.inline_length() > 0
+    }
+
+    /// Address and length of the room, which must exist.
+    #[inline]
+    fn room(&self) -> (NonNull<u8>, usize) {
+        let padding = room_padding(self.inline_offset());
+        (self.at(self.inline_offset() + padding), self.inline_length() - padding)
     }
 
     #[inline]
@@ -201,8 +269,8 @@ impl Entry {
         if self.head().flags & HAS_EXPIRY == 0 {
             return None;
         }
-        // SAFETY: the flag says that the expiry follows the head, aligned to 8.
-        Some(UnixMs(unsafe { self.at(HEAD_BYTES).cast::<u64>().read() }))
+        // SAFETY: the flag says that the expiry follows the head.
+        Some(UnixMs(unsafe { self.at(HEAD_BYTES).cast::<u64>().read_unaligned() }))
     }
 
     /// Sets, changes or removes the expiry. The entry may move.
@@ -211,15 +279,18 @@ impl Entry {
             (None, None) => {}
             (Some(_), Some(UnixMs(at))) => {
                 // SAFETY: as in `expiry`; `self` is borrowed uniquely.
-                unsafe { self.at(HEAD_BYTES).cast::<u64>().write(at) }
+                unsafe { self.at(HEAD_BYTES).cast::<u64>().write_unaligned(at) }
             }
-            (None, Some(_)) | (Some(_), None) => {
-                let body = self.take_body();
-                let new =
-                    Entry::new(self.key(), expiry, body.unwrap_or(Body::Inline(self.inline())));
-                self.replace(new);
-            }
+            (None, Some(_)) | (Some(_), None) => self.rebuild(expiry),
         }
+    }
+
+    /// Moves key and value into a new allocation.
+    fn rebuild(&mut self, expiry: Option<UnixMs>) {
+        // A collection in a room goes straight to the new room: the same key and bytes always get one.
+        let body = self.take_body().unwrap_or_else(|| Body::Inline(self.inline()));
+        let new = Entry::new(self.key(), expiry, body);
+        self.replace(new);
     }
 
     /// Stores another value and expiry under the same key and returns the old value if it had its own
@@ -238,14 +309,11 @@ impl Entry {
                 self.inline_mut().copy_from_slice(bytes);
             }
             Body::Int(number) if stays && self.form() == form::INT => {
-                // SAFETY: the form says that an integer is held; it is aligned to 8.
-                unsafe { self.held_address().cast::<i64>().write(number) }
+                *self.held_mut::<Int>(form::INT).expect("the form was checked") =
+                    number.to_ne_bytes();
             }
             body => {
-                let old = match self.form() {
-                    form::INLINE | form::INT => None,
-                    _ => Some(self.take_held()),
-                };
+                let old = self.take_boxed();
                 let new = Entry::new(self.key(), expiry, body);
                 self.replace(new);
                 self.set_in_strand(false);
@@ -271,8 +339,8 @@ impl Entry {
 
     /// Where the held value is, if the form has one.
     #[inline]
-    fn held_address(&self) -> NonNull<u8> {
-        self.at(HEAD_BYTES + expiry_bytes(self.head().flags))
+    fn held_address<T>(&self) -> NonNull<T> {
+        self.at(held_offset::<T>() + expiry_bytes(self.head().flags)).cast()
     }
 
     /// The held value, whose type must be that of the form.
@@ -280,27 +348,26 @@ impl Entry {
     fn held<T>(&self, form: u8) -> &T {
         assert_eq!(self.head().flags & (FORM | TAKEN), form, "the form tells the type");
         // SAFETY: `new` wrote a T there by the form, and it was not moved out; it is borrowed as long as `self`.
-        unsafe { self.held_address().cast::<T>().as_ref() }
+        unsafe { self.held_address::<T>().as_ref() }
     }
 
     #[inline]
     fn held_mut<T>(&mut self, form: u8) -> Option<&mut T> {
         // SAFETY: as in `held`, borrowed uniquely.
         (self.head().flags & (FORM | TAKEN) == form)
-            .then(|| unsafe { self.held_address().cast::<T>().as_mut() })
+            .then(|| unsafe { self.held_address::<T>().as_mut() })
     }
 
+    /// The string of the inline form.
     #[inline]
     fn inline(&self) -> &[u8] {
-        let head = self.head();
-        let start = self.at(key_offset(head.flags) + self.key_length());
-        // SAFETY: that many bytes were copied there by `build`.
-        unsafe { std::slice::from_raw_parts(start.as_ptr(), usize::from(head.value_length)) }
+        let (start, length) = (self.at(self.inline_offset()), self.inline_length());
+        // SAFETY: that many bytes were copied there by `new`.
+        unsafe { std::slice::from_raw_parts(start.as_ptr(), length) }
     }
 
     fn inline_mut(&mut self) -> &mut [u8] {
-        let length = usize::from(self.head().value_length);
-        let start = self.at(key_offset(self.head().flags) + self.key_length());
+        let (start, length) = (self.at(self.inline_offset()), self.inline_length());
         // SAFETY: as in `inline`, borrowed uniquely.
         unsafe { std::slice::from_raw_parts_mut(start.as_ptr(), length) }
     }
@@ -311,9 +378,9 @@ impl Entry {
             form::INLINE => {
                 Value::String(StringRef::Bytes { bytes: self.inline(), is_edited: false })
             }
-            form::INT => Value::String(StringRef::Int(*self.held(form::INT))),
+            form::INT => Value::String(StringRef::Int(i64::from_ne_bytes(*self.held(form::INT)))),
             form::LARGE => {
-                let bytes = self.held::<Box<Vec<u8>>>(form::LARGE);
+                let bytes = self.held::<Box<Buffer>>(form::LARGE);
                 Value::String(StringRef::Bytes { bytes, is_edited: true })
             }
             form::LIST => Value::List(self.held(form::LIST)),
@@ -336,52 +403,85 @@ impl Entry {
         }
     }
 
+    /// The buffer of a long string, for a reply that shares it.
+    #[inline]
+    pub fn shared_string(&self) -> Option<&Shared> {
+        (self.form() == form::LARGE).then(|| self.held::<Box<Buffer>>(form::LARGE))?.as_shared()
+    }
+
     /// The growable bytes of a string; a string of another form is changed into this one first.
     pub(crate) fn large_mut(&mut self) -> Option<&mut Vec<u8>> {
         if let Value::String(string) = self.value()
             && self.form() != form::LARGE
         {
             let text = string.text(&mut itoa::Buffer::new()).to_vec();
-            self.assign(Body::Large(Box::new(text)), self.expiry());
+            self.assign(Body::Large(Box::new(text.into())), self.expiry());
         }
-        self.held_mut::<Box<Vec<u8>>>(form::LARGE).map(|bytes| &mut **bytes)
+        self.held_mut::<Box<Buffer>>(form::LARGE).map(|buffer| buffer.make_mut())
     }
 
     pub(crate) fn list_mut(&mut self) -> Option<&mut List> {
         self.held_mut(form::LIST)
     }
 
-    pub(crate) fn hash_mut(&mut self) -> Option<&mut Hash> {
-        self.held_mut(form::HASH)
+    /// Changes the collection, which must be a `T`. The entry may move.
+    #[inline]
+    pub(crate) fn edit<T: Collection, R>(&mut self, change: impl FnOnce(&mut T) -> R) -> R {
+        let room = self.has_room().then(|| self.room());
+        let collection = self.held_mut(T::FORM).expect("the caller has checked the kind");
+        let result = change(collection);
+        let Some((room, length)) = room else { return result };
+        let bytes = collection.storage();
+        if bytes.as_ref().is_some_and(|bytes| bytes.with_total().as_ptr() == room.as_ptr()) {
+            return result;
+        }
+        // SAFETY: a room begins with a total.
+        let is_vacant = unsafe { room.cast::<u32>().read_unaligned() } == 0;
+        assert!(is_vacant, "a change does not take the collection out of its entry");
+        match bytes {
+            // SAFETY: the room is vacant and has that length; the rest is as in `build_collection`.
+            Some(bytes) if bytes.with_total().len() == length => unsafe { bytes.move_to(room) },
+            bytes => {
+                let has_grown = bytes.is_some_and(|bytes| bytes.with_total().len() > length);
+                self.replace_room::<T>(has_grown);
+            }
+        }
+        result
     }
 
-    pub(crate) fn set_mut(&mut self) -> Option<&mut Set> {
-        self.held_mut(form::SET)
-    }
-
-    pub(crate) fn zset_mut(&mut self) -> Option<&mut Zset> {
-        self.held_mut(form::ZSET)
+    /// Rebuilds an entry whose collection has left its room. Only a growing collection gets a new room: a collection
+    /// whose length goes up and down would pay for a copy of its entry with every write.
+    fn replace_room<T: Collection>(&mut self, has_grown: bool) {
+        let (flags, expiry) = (self.head().flags & (FORM | HAS_EXPIRY), self.expiry());
+        let held = self.held_mut::<T>(T::FORM).expect("the caller has checked the kind");
+        // SAFETY: the flag says from now on that the value is gone.
+        let collection = unsafe { std::ptr::read(held) };
+        self.head_mut().flags |= TAKEN;
+        let new = match has_grown {
+            true => Entry::build_collection(flags, self.key(), collection),
+            false => Entry::build(flags, self.key(), collection, 0),
+        };
+        self.replace(new.with_expiry(expiry));
     }
 
     pub(crate) fn stream_mut(&mut self) -> Option<&mut Stream> {
         self.held_mut(form::STREAM)
     }
 
-    /// Moves the held value out; what stays may only be replaced or dropped.
+    /// Moves the held value out; what stays may only be replaced or dropped. The value may still use the room.
     fn take_held(&mut self) -> Body<'static> {
         let flags = self.head().flags;
         assert_eq!(flags & TAKEN, 0, "a value is taken once");
         self.head_mut().flags |= TAKEN;
-        let held = self.held_address();
         // SAFETY: `new` wrote a value of the form's type there, and bit 6 says from now on that it is gone.
         unsafe {
             match flags & FORM {
-                form::LARGE => Body::Large(held.cast().read()),
-                form::LIST => Body::List(held.cast().read()),
-                form::HASH => Body::Hash(held.cast().read()),
-                form::SET => Body::Set(held.cast().read()),
-                form::ZSET => Body::Zset(held.cast().read()),
-                form::STREAM => Body::Stream(held.cast().read()),
+                form::LARGE => Body::Large(self.held_address().read()),
+                form::LIST => Body::List(self.held_address().read()),
+                form::HASH => Body::Hash(self.held_address().read()),
+                form::SET => Body::Set(self.held_address().read()),
+                form::ZSET => Body::Zset(self.held_address().read()),
+                form::STREAM => Body::Stream(self.held_address().read()),
                 other => unreachable!("form {other} holds nothing that must be taken"),
             }
         }
@@ -389,10 +489,13 @@ impl Entry {
 
     /// The value if it has its own memory; the rest of the entry is freed.
     pub(crate) fn into_boxed(mut self) -> Option<Body<'static>> {
-        match self.form() {
-            form::INLINE | form::INT => None,
-            _ => Some(self.take_held()),
-        }
+        self.take_boxed()
+    }
+
+    /// The value if it has its own memory. The entry may then only be dropped or replaced.
+    fn take_boxed(&mut self) -> Option<Body<'static>> {
+        let is_inside = matches!(self.form(), form::INLINE | form::INT) || self.has_room();
+        (!is_inside).then(|| self.take_held())
     }
 
     /// The value, unless it is inline. What stays is an entry that may only be dropped or replaced.
@@ -406,8 +509,13 @@ impl Entry {
 
     /// The same value and expiry under another key.
     pub(crate) fn with_key(mut self, key: &[u8]) -> Entry {
-        let body = self.take_body();
-        let body = body.unwrap_or(Body::Inline(self.inline()));
+        let mut body = self.take_body().unwrap_or_else(|| Body::Inline(self.inline()));
+        // The new key may be too long for an entry with a room.
+        if self.has_room()
+            && let Some(bytes) = body.storage()
+        {
+            *bytes = bytes.clone();
+        }
         let mut new = Entry::new(key, self.expiry(), body);
         new.head_mut().clock = self.head().clock;
         new
@@ -426,25 +534,24 @@ impl Entry {
 
     /// One step of defragmenting the value, from `cursor` on; the first one also moves the entry. Returns the next cursor.
     pub(crate) fn defrag(&mut self, cursor: Cursor, mover: &mut Mover<'_>) -> Cursor {
-        if cursor == 0 && mover.wants(self.head()) {
-            let body = self.take_body();
-            let new =
-                Entry::new(self.key(), self.expiry(), body.unwrap_or(Body::Inline(self.inline())));
-            self.replace(new);
+        if cursor == 0 && mover.wants_place(self.head(), self.size()) {
+            self.rebuild(self.expiry());
         }
-        if let Some(bytes) = self.held_mut::<Box<Vec<u8>>>(form::LARGE) {
-            mover.boxed(bytes);
-            mover.vec(bytes);
+        if let Some(buffer) = self.held_mut::<Box<Buffer>>(form::LARGE) {
+            mover.boxed(buffer);
+            if let Buffer::Owned(bytes) = &mut **buffer {
+                mover.vec(bytes);
+            }
         }
-        let next = match self.kind() {
-            Kind::String => None,
-            Kind::List => self.list_mut().map(|list| list.defrag(cursor, mover)),
-            Kind::Hash => self.hash_mut().map(|hash| hash.defrag(cursor, mover)),
-            Kind::Set => self.set_mut().map(|set| set.defrag(cursor, mover)),
-            Kind::Zset => self.zset_mut().map(|zset| zset.defrag(cursor, mover)),
-            Kind::Stream => self.stream_mut().map(|stream| stream.defrag(cursor, mover)),
-        };
-        next.unwrap_or(0)
+        match self.kind() {
+            _ if self.has_room() => 0,
+            Kind::String => 0,
+            Kind::List => self.list_mut().map_or(0, |list| list.defrag(cursor, mover)),
+            Kind::Hash => self.edit(|hash: &mut Hash| hash.defrag(cursor, mover)),
+            Kind::Set => self.edit(|set: &mut Set| set.defrag(cursor, mover)),
+            Kind::Zset => self.edit(|zset: &mut Zset| zset.defrag(cursor, mover)),
+            Kind::Stream => self.stream_mut().map_or(0, |stream| stream.defrag(cursor, mover)),
+        }
     }
 
     /// The 24 bits of LRU or LFU state; see [`crate::evict`].
@@ -489,12 +596,13 @@ impl Entry {
     /// Bytes asked of the allocator for the entry and what it owns. Large collections are judged by
     /// `samples` elements (0: all).
     pub fn heap_bytes(&self, samples: usize) -> usize {
-        let own = Entry::layout(self.head(), self.key_length()).size();
+        let own = self.size();
         own + match self.value() {
             Value::String(StringRef::Int(_)) => 0,
             Value::String(StringRef::Bytes { is_edited: false, .. }) => 0,
             Value::String(StringRef::Bytes { .. }) => {
-                size_of::<Vec<u8>>() + self.held::<Box<Vec<u8>>>(form::LARGE).capacity()
+                let buffer = self.held::<Box<Buffer>>(form::LARGE);
+                size_of::<Buffer>() + buffer.as_shared().map_or(buffer.capacity(), |it| it.len())
             }
             Value::List(list) => list.memory_bytes(samples),
             Value::Hash(hash) => hash.memory_bytes(samples),
@@ -505,19 +613,40 @@ impl Entry {
     }
 }
 
-fn expiry_bytes(flags: u8) -> usize {
+#[inline]
+const fn expiry_bytes(flags: u8) -> usize {
     if flags & HAS_EXPIRY == 0 { 0 } else { EXPIRY_BYTES }
-}
-
-fn held_bytes(flags: u8) -> usize {
-    HELD_BYTES[usize::from(flags & FORM)]
 }
 
 /// Where the key starts.
 #[inline]
 fn key_offset(flags: u8) -> usize {
-    let wide = if flags & WIDE_KEY == 0 { 0 } else { WIDE_BYTES };
-    HEAD_BYTES + expiry_bytes(flags) + held_bytes(flags) + wide
+    const BY_FLAGS: [u8; 256] = {
+        let (mut all, mut at) = ([0; _], 0);
+        while at < all.len() {
+            let flags = at as u8;
+            let wide = if flags & WIDE == 0 { 0 } else { WIDE_BYTES };
+            let offset = HELD[(flags & FORM) as usize].0 + expiry_bytes(flags) + wide;
+            assert!(offset <= u8::MAX as usize);
+            all[at] = offset as u8;
+            at += 1;
+        }
+        all
+    };
+    usize::from(BY_FLAGS[usize::from(flags)])
+}
+
+/// Bytes of an entry whose key and inline bytes have this length together: a multiple of the held value's alignment.
+#[inline]
+fn size(flags: u8, length: usize) -> usize {
+    let mask = HELD[usize::from(flags & FORM)].1 - 1;
+    (key_offset(flags) + length + mask) & !mask
+}
+
+/// Bytes between a key that ends at this offset and the room, which must not be aligned as the entry is.
+#[inline]
+fn room_padding(offset: usize) -> usize {
+    usize::from(offset.is_multiple_of(OWN_ALIGNMENT))
 }
 
 impl Drop for Entry {
@@ -525,9 +654,8 @@ impl Drop for Entry {
         if !matches!(self.form(), form::INLINE | form::INT) && self.head().flags & TAKEN == 0 {
             drop(self.take_held());
         }
-        let layout = Entry::layout(self.head(), self.key_length());
-        // SAFETY: allocated by `build` with this layout: nothing that it depends on ever changes.
-        unsafe { dealloc(self.head.as_ptr().cast(), layout) }
+        // SAFETY: allocated by `build` with this size: nothing that it depends on ever changes.
+        unsafe { heap::free(self.head.get(), self.size()) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Hash tables and what stands in them.
 //!
 //! ```text
-//!   Table<T> ── buckets of one cache line ── 8-byte items ──▶ Entry   (keyspace: header, key, value)
+//!   Table<T> ── buckets of one cache line ── 6-byte items ──▶ Entry   (keyspace: header, key, value)
 //!                                                        ├─▶ Bytes   (member of a set)
 //!                                                        ├─▶ Pair    (field and value of a hash)
 //!                                                        └─▶ Scored  (member and score of a sorted set)
@@ -15,6 +15,7 @@ mod elements;
 mod entry;
 mod hash;
 mod items;
+mod pointers;
 mod table;
 
 pub use elements::Elements;
@@ -22,5 +23,6 @@ pub use entry::Entry;
 pub(crate) use hash::hash_of_number;
 pub use hash::{HashSeed, hash_of};
 pub use items::{Bytes, Pair, Scored};
+pub(crate) use pointers::PackedBox;
 pub use table::{Item, Table};
 pub(crate) use table::{position_of, prefetch_line};

@@ -143,8 +143,6 @@ pub struct Adding(Arc<Mutex<Sums>>);
 #[derive(Debug)]
 struct Sums {
     digests: SlotDigests,
-    /// Keys of other slots are passed over. `None`: all keys count.
-    only: Option<SlotSet>,
     /// As of the beginning of the walk.
     grouping: Grouping,
     times: Times,
@@ -207,10 +205,6 @@ impl Adding {
 }
 
 impl Sums {
-    fn counts(&self, entry: &Entry) -> bool {
-        self.only.as_ref().is_none_or(|only| only.contains(self.grouping.slot_of(entry.key())))
-    }
-
     fn is_working(&self) -> bool {
         self.later.is_some() || !self.waiting.is_empty()
     }
@@ -220,9 +214,6 @@ impl SnapshotSink for Adding {
     fn entry(&mut self, db: u16, entry: &Entry) {
         let sums = &mut *self.lock();
         sums.keys += 1;
-        if !sums.counts(entry) {
-            return;
-        }
         match Later::of(entry.value(), sums.times, || Head::of(db, entry)) {
             Some(later) => sums.waiting.push_back(later),
             None => sums.digests.add(db, entry, sums.times, &sums.grouping),
@@ -232,15 +223,12 @@ impl SnapshotSink for Adding {
     fn open(&mut self, strand: StrandId, db: u16, entry: &Entry) {
         let sums = &mut *self.lock();
         sums.keys += 1;
-        if sums.counts(entry) {
-            sums.open.insert(strand, Head::of(db, entry));
-        }
+        sums.open.insert(strand, Head::of(db, entry));
     }
 
     fn part(&mut self, strand: StrandId, part: Part<'_>) {
         let sums = &mut *self.lock();
-        // The value belongs to a slot that does not count.
-        let Some(head) = sums.open.get_mut(&strand) else { return };
+        let head = sums.open.get_mut(&strand).expect("the strand was opened");
         let mut room = TextBuffer::default();
         let mut text = |element: Element<'_>| mix(&[element.text(&mut room)]);
         let digest = match part {
@@ -276,25 +264,24 @@ impl Store {
     /// Begins to take the digests of this very moment, by a walk as that of a snapshot: [`Store::walk`] goes on with it,
     /// and [`Store::abort_snapshot`] gives it up.
     pub fn begin_digests(&mut self) -> Result<Adding, SnapshotRunning> {
-        self.begin_sums(SlotDigests::new(self.libraries()), None, Times::Exact)
+        self.begin_sums(SlotDigests::new(self.libraries()), SlotSet::all(), Times::Exact)
     }
 
     /// As [`begin_digests`](Self::begin_digests), to compare `slots` with their copy in another shard. That shard has its
     /// own clock and libraries, so libraries do not count, and of a deadline only that it exists.
     pub fn begin_digests_of(&mut self, slots: &SlotSet) -> Result<Adding, SnapshotRunning> {
         let digests = SlotDigests::new(&Libraries::default());
-        self.begin_sums(digests, Some(slots.clone()), Times::Ignored)
+        self.begin_sums(digests, slots.clone(), Times::Ignored)
     }
 
     fn begin_sums(
         &mut self,
         digests: SlotDigests,
-        only: Option<SlotSet>,
+        slots: SlotSet,
         times: Times,
     ) -> Result<Adding, SnapshotRunning> {
         let adding = Adding(Arc::new(Mutex::new(Sums {
             digests,
-            only,
             grouping: self.grouping().clone(),
             times,
             keys: 0,
@@ -302,7 +289,7 @@ impl Store {
             later: None,
             waiting: VecDeque::new(),
         })));
-        self.begin_snapshot(Box::new(adding.clone()))?;
+        self.begin_snapshot_of(slots, Box::new(adding.clone()))?;
         Ok(adding)
     }
 }

@@ -12,10 +12,11 @@
 use std::collections::BTreeSet;
 
 use wire::listpack::{Element, Listpack, Needle, Place, TextBuffer};
+use wire::thin::ThinBytes;
 
 use super::Entry;
 use crate::defrag::{Cursor, Mover};
-use crate::dict::{Pair, Table, hash_of};
+use crate::dict::{PackedBox, Pair, Table, hash_of};
 use crate::{Rng, Thresholds, pick};
 
 /// Fields with values, none of which expires.
@@ -27,7 +28,7 @@ pub(super) struct Fields {
 #[derive(Debug)]
 enum Form {
     Listpack(Listpack),
-    Hashtable(Box<Table<Pair>>),
+    Hashtable(PackedBox<Table<Pair>>),
 }
 
 impl Clone for Form {
@@ -39,7 +40,7 @@ impl Clone for Form {
                 for pair in table.iter() {
                     copy.insert_new(hash_of(pair.key()), Pair::new(pair.key(), pair.value()));
                 }
-                Form::Hashtable(Box::new(copy))
+                Form::Hashtable(PackedBox::new(copy))
             }
         }
     }
@@ -100,6 +101,15 @@ impl Fields {
         }
     }
 
+    /// The memory of the compact form, which an entry may keep inline.
+    #[inline]
+    pub(super) fn storage(&mut self) -> Option<&mut ThinBytes> {
+        match &mut self.form {
+            Form::Listpack(pack) => Some(pack.storage()),
+            Form::Hashtable(_) => None,
+        }
+    }
+
     /// Bytes allocated, without `Self`. Exact for a listpack; of a table it visits up to `samples` fields.
     pub(super) fn memory_bytes(&self, samples: usize) -> usize {
         match &self.form {
@@ -116,7 +126,9 @@ impl Fields {
     pub(super) fn defrag(&mut self, cursor: Cursor, mover: &mut Mover<'_>) -> Cursor {
         match &mut self.form {
             Form::Listpack(pack) => mover.flat(pack, Listpack::as_bytes),
-            Form::Hashtable(table) => return table.defrag_boxed(cursor, mover, Pair::defrag),
+            Form::Hashtable(table) => {
+                return Table::defrag_boxed(table, cursor, mover, Pair::defrag);
+            }
         }
         0
     }
@@ -227,7 +239,7 @@ impl Fields {
                 let field = field.text(&mut buffer);
                 table.insert_new(hash_of(field), Pair::new(field, value.text(&mut other)));
             }
-            self.form = Form::Hashtable(Box::new(table));
+            self.form = Form::Hashtable(PackedBox::new(table));
         }
         match &mut self.form {
             Form::Hashtable(table) => table,

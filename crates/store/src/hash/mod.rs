@@ -18,9 +18,10 @@ use std::sync::Arc;
 
 use base::UnixMs;
 use wire::listpack::{Element, Listpack};
+use wire::thin::ThinBytes;
 
 use crate::defrag::{Cursor, Mover};
-use crate::dict::{Pair, Table};
+use crate::dict::{PackedBox, Pair, Table};
 use crate::graveyard::Remains;
 use crate::{Rng, Thresholds};
 use deadlines::Deadlines;
@@ -36,7 +37,7 @@ pub struct Hash {
 #[derive(Clone, Debug)]
 enum Form {
     Fixed(Fields),
-    Volatile(Box<Volatile>),
+    Volatile(PackedBox<Volatile>),
 }
 
 #[derive(Clone, Debug)]
@@ -126,6 +127,12 @@ impl Hash {
     /// The table of the other form.
     pub(crate) fn table(&self) -> Option<&Table<Pair>> {
         self.fields().table()
+    }
+
+    /// The memory of the compact form, which an entry may keep inline.
+    #[inline]
+    pub(crate) fn storage(&mut self) -> Option<&mut ThinBytes> {
+        self.fields_mut().storage()
     }
 
     /// Bytes allocated, without `Self`. Exact for a listpack; of a table it visits up to `samples` fields.
@@ -244,7 +251,7 @@ impl Hash {
         if let Form::Fixed(fields) = &mut self.form {
             let fields = std::mem::replace(fields, Fields::new());
             let volatile = Volatile { fields, deadlines: Deadlines::default() };
-            self.form = Form::Volatile(Box::new(volatile));
+            self.form = Form::Volatile(PackedBox::new(volatile));
         }
         let Form::Volatile(volatile) = &mut self.form else { unreachable!("it was just made so") };
         volatile.deadlines.set(field, at);

@@ -1,18 +1,17 @@
-//! What jemalloc says of its slabs: how much of them is unused, and which allocations keep a sparse one alive.
+//! How much of the slabs is unused, and which allocations keep a sparse slab alive: for jemalloc and for [`heap`].
 //!
-//! A slab is a few pages with allocations of one size class, up to 14 KiB. It goes back to the system only when all of them are
+//! A slab of jemalloc is a few pages with allocations of one size class, up to 14 KiB. It goes back to the system only when all of them are
 //! freed.
 //!
 //! The names and structures are those of jemalloc 5.3: `src/ctl.c` and `include/jemalloc/internal/inspect.h`.
 
 use std::ffi::{CStr, c_uint, c_void};
 use std::marker::PhantomData;
-use std::ptr;
+use std::ptr::{self, NonNull};
 
 use tikv_jemalloc_sys::{mallctl, mallctlbymib, mallctlnametomib};
 
-/// A slab, or all slabs of a size class, are sparse if more than one place in this many is free.
-const SPARSE_ONE_IN: usize = 16;
+use super::{SPARSE_ONE_IN, heap, pages};
 
 /// Memory by the allocator's own count (bytes).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -37,6 +36,7 @@ impl Usage {
                 exchange::<usize>(c"stats.active", None)?,
             )
         };
+        let (allocated, active) = (allocated + heap::taken_bytes(), active + pages::active_bytes());
         Some(Usage { allocated: allocated as u64, active: active as u64 })
     }
 
@@ -129,7 +129,13 @@ impl Slabs {
         let arena = Question::named(c"arenas.lookup")?;
         let utilization = Question::named(c"experimental.utilization.query")?;
         let had_cache = use_cache(false)?;
+        heap::use_cache(false);
         Some(Slabs { arena, utilization, had_cache, of_one_thread: PhantomData })
+    }
+
+    /// As [`is_sparse`](Self::is_sparse) for an allocation of [`heap`], which begins with `first`.
+    pub(crate) fn is_sparse_place<T>(&self, first: &T, bytes: usize) -> bool {
+        heap::is_sparse(NonNull::from(first).cast(), bytes).unwrap_or_else(|| self.is_sparse(first))
     }
 
     /// Whether `value` lies in a slab that is worth emptying. No for memory that is not jemalloc's.
@@ -157,6 +163,7 @@ impl Slabs {
 impl Drop for Slabs {
     fn drop(&mut self) {
         use_cache(self.had_cache);
+        heap::use_cache(true);
     }
 }
 

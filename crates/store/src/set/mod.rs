@@ -15,9 +15,10 @@ use std::collections::BTreeSet;
 use base::number::parse_i64;
 use wire::intset::Intset;
 use wire::listpack::{Element, Listpack, Needle, TextBuffer};
+use wire::thin::ThinBytes;
 
 use crate::defrag::{Cursor, Mover};
-use crate::dict::{Bytes, Table, hash_of};
+use crate::dict::{Bytes, PackedBox, Table, hash_of};
 use crate::graveyard::Remains;
 use crate::{Rng, Thresholds, pick};
 
@@ -31,7 +32,7 @@ pub struct Set {
 enum Form {
     Intset(Intset),
     Listpack(Listpack),
-    Hashtable(Box<Table<Bytes>>),
+    Hashtable(PackedBox<Table<Bytes>>),
 }
 
 /// The compact forms of a set: what a snapshot writes.
@@ -57,7 +58,7 @@ impl Clone for Form {
                 for member in table.iter().map(Bytes::as_slice) {
                     copy.insert_new(hash_of(member), Bytes::new(member));
                 }
-                Form::Hashtable(Box::new(copy))
+                Form::Hashtable(PackedBox::new(copy))
             }
         }
     }
@@ -134,6 +135,16 @@ impl Set {
         }
     }
 
+    /// The memory of the compact form, which an entry may keep inline.
+    #[inline]
+    pub(crate) fn storage(&mut self) -> Option<&mut ThinBytes> {
+        match &mut self.form {
+            Form::Intset(ints) => Some(ints.storage()),
+            Form::Listpack(pack) => Some(pack.storage()),
+            Form::Hashtable(_) => None,
+        }
+    }
+
     /// Bytes allocated, without `Self`. Of a table it visits up to `samples` members (0: all).
     pub fn memory_bytes(&self, samples: usize) -> usize {
         match &self.form {
@@ -153,7 +164,9 @@ impl Set {
         match &mut self.form {
             Form::Intset(ints) => mover.flat(ints, Intset::as_bytes),
             Form::Listpack(pack) => mover.flat(pack, Listpack::as_bytes),
-            Form::Hashtable(table) => return table.defrag_boxed(cursor, mover, Bytes::defrag),
+            Form::Hashtable(table) => {
+                return Table::defrag_boxed(table, cursor, mover, Bytes::defrag);
+            }
         }
         0
     }
@@ -320,7 +333,7 @@ impl Set {
                 let member = member.text(&mut buffer);
                 table.insert_new(hash_of(member), Bytes::new(member));
             }
-            self.form = Form::Hashtable(Box::new(table));
+            self.form = Form::Hashtable(PackedBox::new(table));
         }
         match &mut self.form {
             Form::Hashtable(table) => table,

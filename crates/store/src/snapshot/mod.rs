@@ -1,7 +1,7 @@
 //! A point-in-time image without fork: a walk in slices, and pre-images of what changes ahead of it.
 //!
 //! ```text
-//!   begin: parity flips, so every entry is unvisited        (entry.parity != store.parity)
+//!   begin: the parity of the walked slots flips, so their entries are unvisited   (entry.parity != parity of its slot)
 //!
 //!   walk    ▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓░░░░░░░░░░░░░░░░░░░░░░░░░░░░  (db, slot, position): hash order, so resizes do not matter
 //!                             ^        ^
@@ -12,7 +12,7 @@
 //! ```
 //!
 //! Invariants
-//! - Every entry that existed at `begin` goes to the sink exactly once, as it was at `begin`.
+//! - Every entry that the walked slots had at `begin` goes to the sink exactly once, as it was at `begin`.
 //! - All changes pass through `Db::find_mut`, `Db::assign`, `Db::insert`, `Db::take`, `Db::set_expiry` and `Db::flush`, which call
 //!   [`Capture::before_change`] or [`Capture::before_removal`], or hand the tables over; there is no other way to change
 //!   data. [Defragmentation](crate::defrag) changes only addresses.
@@ -25,6 +25,8 @@
 
 mod held;
 mod strand;
+
+use base::{Slot, SlotSet};
 
 use crate::db::Db;
 use crate::dict::Entry;
@@ -113,8 +115,8 @@ pub struct SnapshotRunning;
 /// The state of snapshots in a store.
 #[derive(Debug, Default)]
 pub(crate) struct Capture {
-    /// Entries with this parity were visited by the walk, if there is one.
-    parity: bool,
+    /// One parity bit for each slot. An entry with the parity of its slot needs no visit.
+    parities: SlotSet,
     pub(crate) walk: Option<Walk>,
     /// What snapshots hold beside the values that are [apart](Walk::apart_bytes).
     pub(crate) memory: SnapshotMemory,
@@ -134,6 +136,8 @@ enum Fate {
 pub(crate) struct Walk {
     /// `None` after an abort.
     pub(crate) sink: Option<Box<dyn SnapshotSink>>,
+    /// The walked slots.
+    slots: SlotSet,
     /// Number at `begin` of the database that is being walked.
     pub(crate) image: u16,
     /// Scan cursor inside it.
@@ -158,12 +162,17 @@ impl std::fmt::Debug for Walk {
 }
 
 impl Capture {
-    pub(crate) fn begin(&mut self, sink: Box<dyn SnapshotSink>) -> Result<(), SnapshotRunning> {
+    pub(crate) fn begin(
+        &mut self,
+        slots: SlotSet,
+        sink: Box<dyn SnapshotSink>,
+    ) -> Result<(), SnapshotRunning> {
         if self.walk.is_some() {
             return Err(SnapshotRunning);
         }
-        self.parity = !self.parity;
+        self.parities.toggle(&slots);
         self.walk = Some(Walk {
+            slots,
             bounds: sink.bounds(),
             sink: Some(sink),
             image: 0,
@@ -177,14 +186,14 @@ impl Capture {
 
     /// Marks an entry that is new, or about to be changed and not of interest to the image.
     #[inline]
-    pub(crate) fn mark_visited(&self, entry: &mut Entry) {
-        entry.set_parity(self.parity);
+    pub(crate) fn mark_visited(&self, slot: Slot, entry: &mut Entry) {
+        entry.set_parity(self.parities.contains(slot));
     }
 
     /// As [`mark_visited`](Self::mark_visited), an entry that was just made: without need it is not touched.
     #[inline]
-    pub(crate) fn mark_new(&self, entry: &mut Entry) {
-        if self.parity {
+    pub(crate) fn mark_new(&self, slot: Slot, entry: &mut Entry) {
+        if self.parities.contains(slot) {
             entry.set_parity(true);
         }
     }
@@ -192,17 +201,17 @@ impl Capture {
     /// To be called before an entry is changed or removed. Of a large value only the head goes to the sink here; who changes
     /// what is in it calls [`before_part`](Self::before_part) as well.
     #[inline]
-    pub(crate) fn before_change(&mut self, image: u16, entry: &mut Entry) {
+    pub(crate) fn before_change(&mut self, image: u16, slot: Slot, entry: &mut Entry) {
         if let Some(walk) = &mut self.walk {
-            walk.visit(self.parity, image, entry, Fate::Stays);
+            walk.visit(self.parities.contains(slot), image, entry, Fate::Stays);
         }
     }
 
     /// The same, before an entry is removed or gets another value.
     #[inline]
-    pub(crate) fn before_removal(&mut self, image: u16, entry: &mut Entry) {
+    pub(crate) fn before_removal(&mut self, image: u16, slot: Slot, entry: &mut Entry) {
         if let Some(walk) = &mut self.walk {
-            walk.visit(self.parity, image, entry, Fate::Goes);
+            walk.visit(self.parities.contains(slot), image, entry, Fate::Goes);
         }
     }
 
@@ -272,12 +281,15 @@ impl Capture {
         is_detached: bool,
         budget: &mut usize,
     ) -> bool {
-        let parity = self.parity;
         let fate = if is_detached { Fate::Detached } else { Fate::Stays };
         let walk = self.walk.as_mut().expect("only called while a walk is under way");
         while *budget > 0 && walk.strands.len() == 0 && !walk.wants_pause() {
-            let mut passed = 1;
-            let cursor = slots.scan_mut(walk.cursor, |entry| {
+            let Some((slot, position)) = slots.resume_in(&walk.slots, walk.cursor) else {
+                walk.cursor = 0;
+                return true;
+            };
+            let (parity, mut passed) = (self.parities.contains(slot), 1);
+            let cursor = slots.scan_mut(slot, position, |entry| {
                 passed += 1;
                 walk.visit(parity, walk.image, entry, fate);
             });

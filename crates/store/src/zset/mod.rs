@@ -20,9 +20,10 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use wire::listpack::{Element, Listpack, TextBuffer};
+use wire::thin::ThinBytes;
 
 use crate::defrag::{Cursor, Mover};
-use crate::dict::{Scored, Table, hash_of};
+use crate::dict::{PackedBox, Scored, Table, hash_of};
 use crate::graveyard::Remains;
 use crate::{Rng, Thresholds, pick};
 use rank_tree::RankTree;
@@ -42,7 +43,7 @@ pub struct Zset {
 #[derive(Clone, Debug)]
 enum Form {
     Listpack(Listpack),
-    Skiplist(Box<Ranked>),
+    Skiplist(PackedBox<Ranked>),
 }
 
 #[derive(Debug, Default)]
@@ -151,6 +152,15 @@ impl Zset {
         }
     }
 
+    /// The memory of the compact form, which an entry may keep inline.
+    #[inline]
+    pub(crate) fn storage(&mut self) -> Option<&mut ThinBytes> {
+        match &mut self.form {
+            Form::Listpack(pack) => Some(pack.storage()),
+            Form::Skiplist(_) => None,
+        }
+    }
+
     /// Bytes allocated, without `Self`. Of a large set it visits up to `samples` members (0: all).
     pub fn memory_bytes(&self, samples: usize) -> usize {
         match &self.form {
@@ -174,7 +184,7 @@ impl Zset {
             Form::Skiplist(ranked) => ranked,
         };
         if cursor == 0 {
-            mover.boxed(ranked);
+            ranked.defrag_box(mover);
         }
         if let Ok(position) = u64::try_from(cursor) {
             let next = ranked.table.defrag(position, mover, Scored::defrag);
@@ -340,7 +350,7 @@ impl Zset {
     fn ranked_mut(&mut self, more: usize) -> &mut Ranked {
         if let Form::Listpack(_) = &self.form {
             let table = Table::with_capacity(self.len() + more);
-            let mut ranked = Box::new(Ranked { table, tree: RankTree::new() });
+            let mut ranked = PackedBox::new(Ranked { table, tree: RankTree::new() });
             let mut buffer = TextBuffer::default();
             for (score, member) in self.iter() {
                 ranked.add(score, member.text(&mut buffer));
@@ -407,7 +417,7 @@ impl Unordered {
         let tree = RankTree::of(self.elements);
         if !is_short {
             let ranked = Ranked { table: self.table, tree };
-            return Zset { form: Form::Skiplist(Box::new(ranked)) };
+            return Zset { form: Form::Skiplist(PackedBox::new(ranked)) };
         }
         let mut zset = Zset::new();
         for (score, member) in tree.range(0, tree.len()) {

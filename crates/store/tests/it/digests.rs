@@ -1,5 +1,6 @@
 //! Digests of slots are those of the instant at which they were begun, whatever happens meanwhile.
 
+use base::{Slot, SlotSet};
 use proptest::prelude::*;
 use store::digest::{Adding, SlotDigests};
 use store::{Progress, Store};
@@ -30,6 +31,33 @@ fn finish(store: &mut Store, adding: Adding) -> SlotDigests {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
+
+    #[test]
+    fn a_walk_of_some_slots_visits_only_those_and_hides_nothing_from_the_next_walk(
+        before in prop::collection::vec(op(), 0..80),
+        steps in prop::collection::vec(step(), 0..60),
+        every in 2usize..5,
+    ) {
+        let (mut store, slots) = (new_store(), SlotSet::from_iter(Slot::range(0..Slot::COUNT).step_by(every)));
+        before.iter().for_each(|op| apply(&mut store, op));
+        let keys: usize = (0..store.databases()).map(|db| store.db(db).len_in(&slots)).sum();
+        let undisturbed = store.begin_digests_of(&slots).unwrap();
+        let expect = finish(&mut store, undisturbed);
+        // After this walk, the parities of the slots differ during the disturbed walk and after it.
+        let other = store.begin_digests_of(&SlotSet::part(0, 2)).unwrap();
+        finish(&mut store, other);
+        let adding = store.begin_digests_of(&slots).unwrap();
+        for step in &steps {
+            match step {
+                Step::Apply(op) => apply(&mut store, op),
+                Step::Walk(budget) => _ = store.walk(*budget),
+            }
+        }
+        prop_assert_eq!(finish(&mut store, adding.clone()), expect);
+        prop_assert_eq!(adding.keys(), keys as u64);
+        let whole = store.begin_digests().unwrap();
+        prop_assert_eq!(finish(&mut store, whole), SlotDigests::of_store(&store));
+    }
 
     /// Of two stores with the same history, the one walks early, the other late and in other slices.
     #[test]

@@ -130,13 +130,26 @@ fn strings_are_encoded_as_redis_says() {
 }
 
 #[test]
+fn small_collections_stay_in_their_entries_while_they_grow() {
+    let mut store = new_store();
+    for name in [b"aaaa", b"bbbb", b"cccc"] {
+        store.apply(0, &Effect::HashSet { key: b"hash", pairs: vec![name, name] }).unwrap();
+        store.apply(0, &Effect::SetAdd { key: b"set", members: vec![name] }).unwrap();
+        store.apply(0, &Effect::ZsetAdd { key: b"zset", members: vec![(1.0, name)] }).unwrap();
+    }
+    let bytes = |key: &str| store.db(0).get(key.as_bytes()).unwrap().heap_bytes(0);
+    // 15 bytes, the key, and a listpack of 43, 25 and 31 bytes.
+    assert_eq!(["hash", "set", "zset"].map(bytes), [62, 43, 50]);
+}
+
+#[test]
 fn a_small_string_with_an_expiry_fits_a_size_class_of_96_bytes() {
     let mut store = new_store();
     set(&mut store, "key:000000000016", &[b'v'; 64]);
     let bytes = |store: &Store| store.db(0).get(b"key:000000000016").unwrap().heap_bytes(0);
-    assert_eq!(bytes(&store), 88);
+    assert_eq!(bytes(&store), 86);
     store.apply(0, &Effect::ExpireAt { key: b"key:000000000016", at: UnixMs(1) }).unwrap();
-    assert_eq!(bytes(&store), 96);
+    assert_eq!(bytes(&store), 94);
 }
 
 #[test]

@@ -38,7 +38,7 @@ impl Item {
     /// `None`: no key can have this value.
     pub(super) fn of_value(mut value: load::Value, deadline: Option<UnixMs>) -> Option<Item> {
         let body = match decode::body(&mut value, &Thresholds::default())? {
-            Body::Inline(bytes) => Body::Large(Box::new(bytes.to_vec())),
+            Body::Inline(bytes) => Body::large(bytes.to_vec()),
             Body::Int(number) => Body::Int(number),
             Body::Large(bytes) => Body::Large(bytes),
             Body::List(list) => Body::List(list),

@@ -77,6 +77,12 @@ impl Listpack {
         LENGTH_BYTES + self.bytes.len()
     }
 
+    /// The memory, for an owner that moves it. The bytes must stay as they are.
+    #[inline]
+    pub fn storage(&mut self) -> &mut ThinBytes {
+        &mut self.bytes
+    }
+
     /// Bytes that the allocation holds.
     pub fn memory_bytes(&self) -> usize {
         self.bytes.heap_bytes()

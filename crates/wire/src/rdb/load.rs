@@ -25,8 +25,8 @@ mod stream;
 mod strings;
 mod value;
 
+use base::UnixMs;
 use base::number::parse_double;
-use base::{Grouping, SlotSet, UnixMs};
 
 pub use cut::{Cutter, Misfit, Seam, Sieve};
 pub use dialect::Dialect;
@@ -39,7 +39,6 @@ use super::{Crc64, HEADER_BYTES, RdbError, kind, opcode};
 use crate::intset::Intset;
 use crate::listpack::{Element, Listpack};
 use cursor::{Cursor, Halt};
-use cut::Passage;
 use front::{Front, Step, Traits};
 use value::Shape;
 
@@ -149,10 +148,6 @@ pub struct Reader {
     front: Front,
     /// See [`Reader::expect`].
     to_come: u64,
-    /// See [`Reader::keep_to`].
-    slots: Option<(SlotSet, Grouping)>,
-    /// Where it is in a value that is passed over.
-    passage: Passage,
 }
 
 impl std::fmt::Debug for Reader {
@@ -166,12 +161,7 @@ impl std::fmt::Debug for Reader {
 enum State {
     Header,
     Opcode,
-    Value {
-        key: Vec<u8>,
-        shape: Shape,
-    },
-    /// A value that is passed over.
-    Unwanted,
+    Value { key: Vec<u8>, shape: Shape },
     Checksum,
     End,
 }
@@ -193,8 +183,6 @@ impl Reader {
             version: 0,
             front: Front::default(),
             to_come: 0,
-            slots: None,
-            passage: Passage::default(),
         }
     }
 
@@ -208,16 +196,11 @@ impl Reader {
         self.to_come = bytes;
     }
 
-    /// Leaves out entries of other slots. Their values are passed over by their lengths, which is much less work.
-    pub fn keep_to(&mut self, slots: SlotSet, grouping: Grouping) {
-        self.slots = Some((slots, grouping));
-    }
-
     /// The key of the entry that is being read, empty between two.
     pub fn key(&self) -> &[u8] {
         match &self.state {
             State::Value { key, .. } => key,
-            State::Header | State::Opcode | State::Unwanted | State::Checksum | State::End => &[],
+            State::Header | State::Opcode | State::Checksum | State::End => &[],
         }
     }
 
@@ -274,7 +257,6 @@ impl Reader {
             State::Header => self.header(),
             State::Opcode => self.opcode(),
             State::Value { .. } => self.value(),
-            State::Unwanted => self.unwanted(),
             State::Checksum => self.checksum(),
             State::End => Ok(Some(Event::End)),
         }
@@ -297,17 +279,6 @@ impl Reader {
                 Some(Event::Sizes { db: self.front.db, keys, expiries })
             }
             Step::Function(code) => Some(Event::Function(code)),
-            Step::Entry { kind, key }
-                if self
-                    .slots
-                    .as_ref()
-                    .is_some_and(|(slots, grouping)| !slots.contains(grouping.slot_of(&key))) =>
-            {
-                self.front.forget_traits();
-                self.passage.begin_value(kind)?;
-                self.state = State::Unwanted;
-                None
-            }
             Step::Entry { kind, key } => {
                 self.state = State::Value { key: key.into_owned(), shape: Shape::of(kind)? };
                 None
@@ -346,16 +317,6 @@ impl Reader {
         let Traits { expire, frequency, idle_seconds } = self.front.take_traits();
         let entry = Entry { db: self.front.db, key, expire, frequency, idle_seconds, value };
         Ok(Some(Event::Entry(entry)))
-    }
-
-    fn unwanted(&mut self) -> Result<Option<Event>, Halt> {
-        let mut cursor = Cursor(&self.buffer[self.at..]);
-        self.passage.unit(&mut cursor)?;
-        self.at = self.buffer.len() - cursor.0.len();
-        if self.passage.is_over() {
-            self.state = State::Opcode;
-        }
-        Ok(None)
     }
 
     fn checksum(&mut self) -> Result<Option<Event>, Halt> {

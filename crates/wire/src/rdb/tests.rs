@@ -3,7 +3,7 @@
 mod cut;
 mod stream;
 
-use base::{Slot, SlotSet, UnixMs};
+use base::UnixMs;
 use proptest::prelude::*;
 
 use super::load::{
@@ -23,10 +23,7 @@ fn read(file: &[u8], chunk: usize) -> Result<Vec<Event>, RdbError> {
 }
 
 fn read_through(file: &[u8], chunk: usize) -> Result<Vec<Event>, RdbError> {
-    read_by(Reader::new(), file, chunk)
-}
-
-fn read_by(mut reader: Reader, file: &[u8], chunk: usize) -> Result<Vec<Event>, RdbError> {
+    let mut reader = Reader::new();
     let mut events = Vec::new();
     for chunk in file.chunks(chunk) {
         reader.feed(chunk);
@@ -139,26 +136,6 @@ fn what_is_written_is_read_back_however_it_is_cut() {
         let zset = vec![(text("b"), f64::INFINITY), (text("a"), -0.5)];
         assert_eq!(entries[10].value, Value::Zset(zset));
         assert_eq!(entries[11].value, stream::sample());
-    }
-}
-
-#[test]
-fn entries_of_other_slots_are_left_out_however_the_file_is_cut() {
-    let file = sample(true);
-    let whole = read(&file, file.len()).unwrap();
-    for slots in ["", "0-8191", "8192-16383"] {
-        let slots: SlotSet = slots.parse().unwrap();
-        let is_kept = |event: &&Event| match event {
-            Event::Entry(entry) => slots.contains(Slot::of(&entry.key)),
-            _ => true,
-        };
-        let expect: Vec<Event> = whole.iter().filter(is_kept).cloned().collect();
-        assert!(expect.len() < whole.len());
-        for chunk in [1, 7, 4096, file.len()] {
-            let mut reader = Reader::new();
-            reader.keep_to(slots.clone(), base::Grouping::NONE);
-            assert_eq!(read_by(reader, &file, chunk).unwrap(), expect, "{slots}: {chunk}");
-        }
     }
 }
 

@@ -7,6 +7,7 @@ use std::fmt;
 
 use base::RedisVersion;
 use base::access::Refusal;
+use base::buffer::Shared;
 
 /// From this length on, a bulk string reserves its space at once.
 const LONG_BULK_BYTES: usize = 4096;
@@ -142,18 +143,27 @@ pub struct ReplyWriter<'a> {
     out: &'a mut Vec<u8>,
     protocol: Protocol,
     version: RedisVersion,
+    /// See [`ReplyWriter::sharing`].
+    shared: Option<&'a mut Option<Shared>>,
 }
 
 impl<'a> ReplyWriter<'a> {
     #[inline]
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> ReplyWriter<'a> {
-        ReplyWriter { out, protocol, version: RedisVersion::BASELINE }
+        ReplyWriter { out, protocol, version: RedisVersion::BASELINE, shared: None }
     }
 
     #[inline]
     #[must_use]
     pub fn with_version(self, version: RedisVersion) -> ReplyWriter<'a> {
         ReplyWriter { version, ..self }
+    }
+
+    /// Lets [`ReplyWriter::last_bulk`] put its bytes into `shared`. The caller then sends them after the buffer, and a line break.
+    #[inline]
+    #[must_use]
+    pub fn sharing(self, shared: &'a mut Option<Shared>) -> ReplyWriter<'a> {
+        ReplyWriter { shared: Some(shared), ..self }
     }
 
     /// The release of Redis whose replies the client expects.
@@ -212,6 +222,13 @@ impl<'a> ReplyWriter<'a> {
         }
         self.out.extend_from_slice(bytes);
         self.out.extend_from_slice(b"\r\n");
+    }
+
+    /// A bulk string that ends the reply. The bytes are not copied, if the writer is [sharing](ReplyWriter::sharing).
+    pub fn last_bulk(&mut self, bytes: &Shared) {
+        let Some(shared) = self.shared.take() else { return self.bulk(bytes) };
+        self.header(b'$', bytes.len());
+        *shared = Some(bytes.clone());
     }
 
     /// An integer as a bulk string (GET of an int-encoded value).

@@ -130,6 +130,9 @@ impl Fleet {
             taken: BTreeSet::new(),
         };
         fleet.apply(&create).expect("create");
+        if !seed.is_multiple_of(3) {
+            fleet.state.capabilities.common = api::Capability::ParallelMoves.into();
+        }
         fleet
     }
 
@@ -278,21 +281,22 @@ impl Fleet {
     fn copy(&mut self) {
         let now = self.now;
         for at in 0..self.disks.len() {
-            let giver = self.disks[at].giver();
-            let from = giver.and_then(|id| self.disks.iter().position(|disk| disk.id == id));
-            let speaks = |at: usize| self.hosts[at].hears(now) && self.hosts[at].is_heard(now);
-            let served = from.filter(|from| speaks(at) && speaks(*from)).and_then(|from| {
-                let process = self.disks[from].process.as_ref()?;
-                let leads = process.role == NodeRole::Master && !process.is_stopped;
-                leads.then_some((from, process.id))
-            });
-            let Some((from, process)) = served else {
-                self.disks[at].move_slots(None, now);
-                continue;
-            };
-            let log = std::mem::take(&mut self.disks[from].log);
-            self.disks[at].move_slots(Some((process, &log)), now);
-            self.disks[from].log = log;
+            for (number, giver) in self.disks[at].givers() {
+                let from = giver.and_then(|id| self.disks.iter().position(|disk| disk.id == id));
+                let speaks = |at: usize| self.hosts[at].hears(now) && self.hosts[at].is_heard(now);
+                let served = from.filter(|from| speaks(at) && speaks(*from)).and_then(|from| {
+                    let process = self.disks[from].process.as_ref()?;
+                    let leads = process.role == NodeRole::Master && !process.is_stopped;
+                    leads.then_some((from, process.id))
+                });
+                let Some((from, process)) = served else {
+                    self.disks[at].move_slots(number, None, now);
+                    continue;
+                };
+                let log = std::mem::take(&mut self.disks[from].log);
+                self.disks[at].move_slots(number, Some((process, &log)), now);
+                self.disks[from].log = log;
+            }
         }
     }
 

@@ -42,7 +42,7 @@ pub(crate) struct Global {
     pub(crate) is_memory_short: bool,
     /// Up to this mark the log has writes of slots that have left. Other regions confirm those writes to another shard.
     pub(crate) unconfirmed: Option<Stamp>,
-    /// From the newest mark on that no region needs any more; never empty.
+    /// The places of the marks in the log, oldest first. The first mark is the newest that no region needs. Never empty.
     places: VecDeque<Place>,
     pub(crate) writes: u64,
     pub(crate) bytes: u64,

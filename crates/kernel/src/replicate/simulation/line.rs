@@ -1,7 +1,6 @@
 //! The network of the simulation: what a replica and its master say to each other, byte by byte, as far as the test lets it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use protocol::handshake::{Hello, Peer};
 use replication::link::{LinkError, LinkWorker};
@@ -160,7 +159,7 @@ impl Connection {
                     *stream = Some(begun);
                     true
                 }),
-                Some(stream) => sender.step(stream, Duration::ZERO),
+                Some(stream) => sender.step(stream),
             };
             match sent {
                 Ok(true) if sender.output.len() > there => {}

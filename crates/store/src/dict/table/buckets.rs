@@ -1,15 +1,17 @@
 //! One array of 64-byte buckets and their overflow chains: the memory under a [`Table`](super::Table).
 //!
 //! ```text
-//!   bucket, one cache line           full: the 7th cell becomes the link
-//!   ┌ tags 7 x u8 ┬ linked u8 ┬ cell 0 ┬ cell 1 ┬ ... ┬ cell 6 / link ┐
+//!   bucket, one cache line           full: the last cell becomes the link
+//!   ┌ tags 9 x u8 ┬ linked u8 ┬ cell 0 ┬ cell 1 ┬ ... ┬ cell 8 / link ┐
 //!   └─────────────┴───────────┴────────┴────────┴─────┴───────┬───────┘
 //!                                                             └─▶ overflow bucket ─▶ ...
 //! ```
 //!
+//! A bucket has 9 cells for pointers of 6 bytes, or 7 cells for numbers of 8 bytes.
+//!
 //! Invariants
 //! - A cell holds an item exactly if its tag is not 0; all-zero memory is an empty bucket.
-//! - `linked` is 0 or 1; if 1, tag 6 is 0 and cell 6 holds the only pointer to the overflow bucket.
+//! - `linked` is 0 or 1; if 1, the last tag is 0 and the last cell holds the only pointer to the overflow bucket.
 //! - No overflow bucket is empty. Items of a chain stand in no order.
 //!
 //! An array of more than [`SEGMENT_BUCKETS`] is cut into segments of so many, which come and go one by one:
@@ -28,14 +30,14 @@
 //! checked, items are handed out under the borrow of the array.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
+use std::marker::PhantomData;
 use std::mem::{ManuallyDrop, size_of};
 use std::ops::Range;
 use std::ptr::NonNull;
 
 use crate::defrag::Mover;
+use crate::dict::pointers::Address;
 
-/// Items in a bucket that has no overflow.
-pub(super) const BUCKET_ITEMS: usize = 7;
 /// Bytes of a bucket.
 pub(super) const BUCKET_BYTES: usize = LINE_BYTES;
 /// What the CPU loads at once.
@@ -45,22 +47,45 @@ const LINE_BYTES: usize = 64;
 /// unit tests, so that small tables have many.
 pub(super) const SEGMENT_BUCKETS: u32 = if cfg!(test) { 128 } else { 4096 };
 
-const LINK: usize = BUCKET_ITEMS - 1;
-const ONES: u64 = 0x0101_0101_0101_0101;
-const LOW_7_BITS: u64 = 0x7f7f_7f7f_7f7f_7f7f;
-/// The high bit of each of the 7 tag bytes; the 8th byte of the word is `linked`.
-const TAG_HIGH_BITS: u64 = 0x0080_8080_8080_8080;
-
-union Cell<T> {
-    item: ManuallyDrop<T>,
-    link: NonNull<Bucket<T>>,
-}
+/// Bytes of an item that a look-up loads ahead: header, key and a short value. A walk loads header and key.
+const LOOK_UP_BYTES: usize = 96;
+const WALK_BYTES: usize = 32;
 
 #[repr(C, align(64))]
 struct Bucket<T> {
-    tags: [u8; BUCKET_ITEMS],
-    linked: u8,
-    cells: [Cell<T>; BUCKET_ITEMS],
+    bytes: [u8; BUCKET_BYTES],
+    owns: PhantomData<T>,
+}
+
+/// Items in a bucket that has no overflow.
+pub(super) const fn cells<T>() -> usize {
+    (BUCKET_BYTES - 1) / (size_of::<T>() + 1)
+}
+
+/// A bit for each of the first 9 bytes that equals `tag`. Higher bits mean nothing.
+#[cfg(target_arch = "x86_64")]
+#[inline]
+fn equal_bytes(bytes: &[u8; BUCKET_BYTES], tag: u8) -> u32 {
+    use std::arch::x86_64::{_mm_cmpeq_epi8, _mm_loadu_si128, _mm_movemask_epi8, _mm_set1_epi8};
+    // SAFETY: SSE2 is part of x86-64, and the load reads 16 of the 64 bytes.
+    unsafe {
+        let tags = _mm_loadu_si128(bytes.as_ptr().cast());
+        _mm_movemask_epi8(_mm_cmpeq_epi8(tags, _mm_set1_epi8(tag.cast_signed()))).cast_unsigned()
+    }
+}
+
+#[cfg(not(target_arch = "x86_64"))]
+use equal_bytes_portable as equal_bytes;
+
+#[cfg(any(test, not(target_arch = "x86_64")))]
+#[inline]
+pub(super) fn equal_bytes_portable(bytes: &[u8; BUCKET_BYTES], tag: u8) -> u32 {
+    const LOW_7_BITS: u64 = 0x7f7f_7f7f_7f7f_7f7f;
+    /// Multiplying by this gathers the lowest bits of all bytes in the highest byte.
+    const GATHER: u64 = 0x0102_0408_1020_4080;
+    let differs = u64::from_le_bytes(bytes.as_chunks().0[0]) ^ u64::from_le_bytes([tag; 8]);
+    let equal = !(((differs & LOW_7_BITS) + LOW_7_BITS) | differs | LOW_7_BITS);
+    ((equal >> 7).wrapping_mul(GATHER) >> 56) as u32 | u32::from(bytes[8] == tag) << 8
 }
 
 /// The tag of a hash: its lowest byte (the position uses the highest ones), never 0.
@@ -69,8 +94,8 @@ pub(super) fn tag_of(hash: u64) -> u8 {
     hash.to_le_bytes()[0].max(1)
 }
 
-/// Iterates over the bytes whose high bit is set in a mask.
-struct Hits(u64);
+/// Iterates over the cells whose bit is set in a mask.
+struct Hits(u32);
 
 impl Iterator for Hits {
     type Item = usize;
@@ -80,53 +105,68 @@ impl Iterator for Hits {
         if self.0 == 0 {
             return None;
         }
-        let at = (self.0.trailing_zeros() / 8) as usize;
+        let at = self.0.trailing_zeros() as usize;
         self.0 &= self.0 - 1;
         Some(at)
     }
 }
 
 impl<T> Bucket<T> {
-    #[inline]
-    fn word(&self) -> u64 {
-        let [a, b, c, d, e, f, g] = self.tags;
-        u64::from_le_bytes([a, b, c, d, e, f, g, self.linked])
-    }
+    const CELLS: usize = cells::<T>();
+    /// The cell that can hold the link, and the byte that says whether it does.
+    const LINK: usize = Self::CELLS - 1;
+    const LINKED: usize = Self::CELLS;
+    const ALL_CELLS: u32 = (1 << Self::CELLS) - 1;
 
-    /// Cells whose tag may be `tag`. The subtraction can borrow into the byte above a true hit, so
-    /// there may be a false one; only occupied cells are ever named because `tag` is not 0.
+    /// Cells with this tag.
     #[inline]
     fn candidates(&self, tag: u8) -> Hits {
-        let word = self.word();
-        let differs = word ^ (ONES * u64::from(tag));
-        let equal = differs.wrapping_sub(ONES) & !differs;
-        Hits(equal & TAG_HIGH_BITS & Self::occupied_mask(word))
-    }
-
-    #[inline]
-    fn occupied_mask(word: u64) -> u64 {
-        (((word & LOW_7_BITS) + LOW_7_BITS) | word) & TAG_HIGH_BITS
+        Hits(equal_bytes(&self.bytes, tag) & Self::ALL_CELLS)
     }
 
     #[inline]
     fn occupied(&self) -> Hits {
-        Hits(Self::occupied_mask(self.word()))
+        Hits(!equal_bytes(&self.bytes, 0) & Self::ALL_CELLS)
     }
 
     /// A cell that can take an item without a new bucket.
     #[inline]
     fn vacant(&self) -> Option<usize> {
-        let mut free = !Self::occupied_mask(self.word()) & TAG_HIGH_BITS;
-        if self.linked != 0 {
-            free &= !(0x80 << (8 * LINK));
-        }
-        Hits(free).next()
+        self.candidates(0).next().filter(|&cell| cell != Self::LINK || !self.is_linked())
+    }
+
+    #[inline]
+    fn is_linked(&self) -> bool {
+        self.bytes[Self::LINKED] != 0
+    }
+
+    /// Where a cell begins. The cells end with the bucket, so they are aligned.
+    #[inline]
+    fn offset(cell: usize) -> usize {
+        assert!(cell < Self::CELLS, "cell within the bucket");
+        BUCKET_BYTES - (Self::CELLS - cell) * size_of::<T>()
+    }
+
+    #[inline]
+    fn cell(&self, cell: usize) -> *const T {
+        self.bytes.as_ptr().wrapping_add(Self::offset(cell)).cast()
+    }
+
+    #[inline]
+    fn cell_mut(&mut self, cell: usize) -> *mut T {
+        self.bytes.as_mut_ptr().wrapping_add(Self::offset(cell)).cast()
+    }
+
+    /// The first 6 bytes of a cell.
+    #[inline]
+    fn address(&self, cell: usize) -> Address {
+        // SAFETY: a cell has at least 6 bytes, and items have no padding.
+        unsafe { self.cell(cell).cast::<Address>().read() }
     }
 
     #[inline]
     fn link(&self) -> Option<NonNull<Bucket<T>>> {
-        // SAFETY: by the invariant of `linked`, cell 6 holds the link.
-        (self.linked != 0).then(|| unsafe { self.cells[LINK].link })
+        self.is_linked().then(|| self.address(Self::LINK).get())
     }
 
     #[inline]
@@ -144,24 +184,22 @@ impl<T> Bucket<T> {
     /// The item of an occupied cell.
     #[inline]
     fn item(&self, cell: usize) -> &T {
-        assert!(self.tags[cell] != 0, "only occupied cells hold an item");
+        assert!(self.bytes[cell] != 0, "only occupied cells hold an item");
         // SAFETY: the tag is not 0, so the cell holds an item.
-        unsafe { &self.cells[cell].item }
+        unsafe { &*self.cell(cell) }
     }
 
     #[inline]
     fn item_mut(&mut self, cell: usize) -> &mut T {
-        assert!(self.tags[cell] != 0, "only occupied cells hold an item");
+        assert!(self.bytes[cell] != 0, "only occupied cells hold an item");
         // SAFETY: as in `item`.
-        unsafe { &mut self.cells[cell].item }
+        unsafe { &mut *self.cell_mut(cell) }
     }
 
-    /// The 8 bytes of an occupied cell taken as an address, for prefetching only.
+    /// A cell taken as a pointer, for prefetching only.
     #[inline]
     fn bits(&self, cell: usize) -> *const u8 {
-        let item = std::ptr::from_ref(self.item(cell)).cast::<*const u8>();
-        // SAFETY: a cell is 8 initialised bytes, aligned to 8; any bit pattern is a valid raw pointer.
-        unsafe { item.read() }
+        std::ptr::without_provenance(self.address(cell).number())
     }
 
     /// Asks the CPU to load what the items with this tag point to; whether there are any.
@@ -170,30 +208,33 @@ impl<T> Bucket<T> {
         let candidates = self.candidates(tag);
         let has_items = candidates.0 != 0;
         for cell in candidates {
-            // A short value stands in the entry, after header and key: as a rule in the second line.
-            prefetch_line(self.bits(cell));
-            prefetch_line(self.bits(cell).wrapping_add(LINE_BYTES));
+            let item = self.bits(cell);
+            for offset in [0, LINE_BYTES, LOOK_UP_BYTES - 1] {
+                prefetch_line(item.wrapping_add(offset));
+            }
         }
         has_items
     }
 
     fn put(&mut self, cell: usize, tag: u8, item: T) {
-        self.tags[cell] = tag;
-        self.cells[cell].item = ManuallyDrop::new(item);
+        self.bytes[cell] = tag;
+        // SAFETY: a cell has the size and the alignment of an item.
+        unsafe { self.cell_mut(cell).write(item) };
     }
 
     fn take(&mut self, cell: usize) -> T {
-        assert!(self.tags[cell] != 0, "only occupied cells hold an item");
-        self.tags[cell] = 0;
+        assert!(self.bytes[cell] != 0, "only occupied cells hold an item");
+        self.bytes[cell] = 0;
         // SAFETY: the tag was not 0, so the cell held an item; now that it is 0 nobody reads it again.
-        unsafe { ManuallyDrop::take(&mut self.cells[cell].item) }
+        unsafe { self.cell(cell).read() }
     }
 
     fn set_link(&mut self, link: Option<NonNull<Bucket<T>>>) {
-        self.linked = u8::from(link.is_some());
+        self.bytes[Self::LINKED] = u8::from(link.is_some());
         if let Some(link) = link {
-            debug_assert_eq!(self.tags[LINK], 0);
-            self.cells[LINK].link = link;
+            debug_assert_eq!(self.bytes[Self::LINK], 0);
+            // SAFETY: a cell has room for an address.
+            unsafe { self.cell_mut(Self::LINK).cast::<Address>().write(Address::of(link)) };
         }
     }
 }
@@ -203,7 +244,8 @@ pub(super) struct Buckets<T> {
     /// The buckets, or the segments if `count` is more than a segment holds.
     first: First<T>,
     count: u32,
-    overflow: u32,
+    /// Buckets that exist, with the overflow buckets.
+    allocated: u32,
 }
 
 /// A segment, if it exists.
@@ -221,11 +263,12 @@ unsafe impl<T: Send> Send for Buckets<T> {}
 unsafe impl<T: Sync> Sync for Buckets<T> {}
 
 impl<T> Buckets<T> {
-    const ITEM_FILLS_A_CELL: () = assert!(size_of::<T>() == 8, "an item is 8 bytes");
+    const ITEM_FILLS_A_CELL: () =
+        assert!(matches!(size_of::<T>(), 6 | 8), "an item is 6 or 8 bytes");
     const BUCKET_FILLS_A_LINE: () = assert!(size_of::<Bucket<T>>() == BUCKET_BYTES);
 
     pub(super) const EMPTY: Buckets<T> =
-        Buckets { first: First { buckets: NonNull::dangling() }, count: 0, overflow: 0 };
+        Buckets { first: First { buckets: NonNull::dangling() }, count: 0, allocated: 0 };
 
     /// `count` empty buckets.
     pub(super) fn new(count: u32) -> Buckets<T> {
@@ -249,7 +292,7 @@ impl<T> Buckets<T> {
                 First { segments: first }
             }
         };
-        Buckets { first, count, overflow: 0 }
+        Buckets { first, count, allocated: if count > SEGMENT_BUCKETS { 0 } else { count } }
     }
 
     fn segments_of(count: u32) -> usize {
@@ -290,10 +333,13 @@ impl<T> Buckets<T> {
         assert!(index < self.count, "bucket index within the array");
         let last = (index / SEGMENT_BUCKETS) as usize;
         if self.is_segmented() && self.segments()[last].is_none() {
+            let mut added = 0;
             let missing = self.segments_mut()[..=last].iter_mut().rev();
             for segment in missing.take_while(|segment| segment.is_none()) {
                 *segment = Some(Self::allocate(SEGMENT_BUCKETS));
+                added += SEGMENT_BUCKETS;
             }
+            self.allocated += added;
         }
     }
 
@@ -306,6 +352,7 @@ impl<T> Buckets<T> {
             && let Some(memory) = segment.take()
         {
             Self::free(memory, SEGMENT_BUCKETS);
+            self.allocated -= SEGMENT_BUCKETS;
         }
     }
 
@@ -368,11 +415,7 @@ impl<T> Buckets<T> {
 
     /// Bytes of all buckets.
     pub(super) fn bytes(&self) -> usize {
-        let existing = match self.is_segmented() {
-            false => self.count as usize,
-            true => self.segments().iter().flatten().count() * SEGMENT_BUCKETS as usize,
-        };
-        (existing + self.overflow as usize) * BUCKET_BYTES + size_of_val(self.segments())
+        self.allocated as usize * BUCKET_BYTES + size_of_val(self.segments())
     }
 
     /// Where bucket `index` lies. The bucket must exist.
@@ -441,7 +484,7 @@ impl<T> Buckets<T> {
                 bucket.put(cell, tag, item);
                 return;
             }
-            if bucket.linked == 0 {
+            if !bucket.is_linked() {
                 break;
             }
             bucket = bucket.next_mut().expect("a linked bucket has a next one");
@@ -449,11 +492,11 @@ impl<T> Buckets<T> {
         let mut added = Self::allocate(1);
         // SAFETY: just allocated and zeroed, known to nobody else.
         let overflow = unsafe { added.as_mut() };
-        let moved_tag = bucket.tags[LINK];
-        overflow.put(0, moved_tag, bucket.take(LINK));
+        let moved_tag = bucket.bytes[Bucket::<T>::LINK];
+        overflow.put(0, moved_tag, bucket.take(Bucket::<T>::LINK));
         overflow.put(1, tag, item);
         bucket.set_link(Some(added));
-        self.overflow += 1;
+        self.allocated += 1;
     }
 
     /// Takes the item of chain `index` with this tag that `is` accepts.
@@ -471,7 +514,7 @@ impl<T> Buckets<T> {
                 if overflow.occupied().next().is_none() {
                     bucket.set_link(overflow.link());
                     Self::free(link, 1);
-                    self.overflow -= 1;
+                    self.allocated -= 1;
                 }
                 return Some(item);
             }
@@ -513,7 +556,7 @@ impl<T> Buckets<T> {
                 take(overflow.take(cell));
             }
             Self::free(owned, 1);
-            self.overflow -= 1;
+            self.allocated -= 1;
         }
     }
 
@@ -583,7 +626,9 @@ impl<T> Buckets<T> {
     pub(super) fn prefetch_all(&self, index: u32) {
         let bucket = self.bucket(index);
         for cell in bucket.occupied() {
-            prefetch_line(bucket.bits(cell));
+            let item = bucket.bits(cell);
+            prefetch_line(item);
+            prefetch_line(item.wrapping_add(WALK_BYTES - 1));
         }
     }
 }
@@ -601,7 +646,7 @@ impl<T> std::fmt::Debug for Buckets<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Buckets")
             .field("count", &self.count)
-            .field("overflow", &self.overflow)
+            .field("allocated", &self.allocated)
             .finish()
     }
 }
@@ -624,6 +669,17 @@ impl<'a, T> Iterator for Chain<'a, T> {
             self.bucket = self.bucket.next()?;
             self.hits = self.bucket.occupied();
         }
+    }
+
+    /// Skips whole buckets: most random picks ask for an item beyond the end of a chain.
+    #[inline]
+    fn nth(&mut self, mut skipped: usize) -> Option<&'a T> {
+        while let Some(rest) = skipped.checked_sub(self.hits.0.count_ones() as usize) {
+            self.hits = Hits(0);
+            self.bucket = self.bucket.next()?;
+            (skipped, self.hits) = (rest, self.bucket.occupied());
+        }
+        self.hits.nth(skipped).map(|cell| self.bucket.item(cell))
     }
 }
 

@@ -1,22 +1,22 @@
 //! How many buckets a table has: the steps 1, 2, 3, 4, 6, 8, 12, 16, 24, ...
 //!
-//! Steps of x1.5 and x1.33 instead of x2 keep the mean load high (4 to 5.5 items a bucket of 7), which is
+//! Steps of x1.5 and x1.33 instead of x2 keep the mean load high (5 to 7.5 items a bucket of 9), which is
 //! worth 3 bytes an item; with hash order any bucket count is as good as a power of two.
 
-use super::buckets::BUCKET_ITEMS;
+use super::buckets::cells;
 
 /// Tables up to this many buckets are moved at once (about 350 items, tens of microseconds).
-pub(super) const AT_ONCE_BUCKETS_MAX: u32 = 64;
+pub(super) const AT_ONCE_BUCKETS_MAX: u32 = 48;
 /// Old buckets that one insertion or removal moves. Two are enough to be done long before the
-/// next step is due: that takes 1.8 insertions for each old bucket.
+/// next step is due: that takes at least 1.8 insertions for each old bucket.
 pub(super) const BUCKETS_MOVED_PER_CHANGE: u32 = 2;
 
-/// Items that `count` buckets take before they grow: 5.5 a bucket, and one full bucket at least.
-pub(super) fn capacity(count: u32) -> usize {
+/// Items that `count` buckets take before they grow: all cells but 1.5 of each bucket, or one full bucket.
+pub(super) fn capacity<T>(count: u32) -> usize {
     match count {
         0 => 0,
-        1 => BUCKET_ITEMS,
-        _ => count as usize * 11 / 2,
+        1 => cells::<T>(),
+        _ => count as usize * (2 * cells::<T>() - 3) / 2,
     }
 }
 
@@ -35,31 +35,32 @@ pub(super) fn step_up(count: u32) -> u32 {
 }
 
 /// The smallest step with room for `items` and a third more.
-pub(super) fn fitting(items: usize) -> u32 {
+pub(super) fn fitting<T>(items: usize) -> u32 {
     let mut count = 0;
-    while capacity(count) * 3 / 4 < items {
+    while capacity::<T>(count) * 3 / 4 < items {
         count = step_up(count);
     }
     count
 }
 
 /// The step that a table has reached when it holds `items`.
-pub(super) fn reached(items: usize) -> u32 {
+pub(super) fn reached<T>(items: usize) -> u32 {
     let mut count = 0;
-    while capacity(count) < items {
+    while capacity::<T>(count) < items {
         count = step_up(count);
     }
     count
 }
 
 /// Whether `items` are so few for `count` buckets that the table should shrink.
-pub(super) fn is_sparse(items: usize, count: u32) -> bool {
-    count > 1 && items < capacity(count) / 4
+pub(super) fn is_sparse<T>(items: usize, count: u32) -> bool {
+    count > 1 && items < capacity::<T>(count) / 4
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Entry;
 
     #[test]
     fn steps_are_powers_of_two_and_one_and_a_half_of_them() {
@@ -71,20 +72,23 @@ mod tests {
     #[test]
     fn a_fitting_count_neither_grows_nor_shrinks_at_once() {
         for items in 1..5000 {
-            let count = fitting(items);
-            assert!(items <= capacity(count) && !is_sparse(items, count), "{items}");
+            let count = fitting::<Entry>(items);
+            assert!(
+                items <= capacity::<Entry>(count) && !is_sparse::<Entry>(items, count),
+                "{items}"
+            );
         }
-        assert_eq!(fitting(0), 0);
+        assert_eq!(fitting::<Entry>(0), 0);
     }
 
     #[test]
     fn a_table_reaches_the_first_step_that_holds_its_items() {
         let mut count = 0;
         for items in 1..5000 {
-            if items > capacity(count) {
+            if items > capacity::<Entry>(count) {
                 count = step_up(count);
             }
-            assert_eq!(reached(items), count, "{items}");
+            assert_eq!(reached::<Entry>(items), count, "{items}");
         }
     }
 }

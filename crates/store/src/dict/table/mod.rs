@@ -28,7 +28,7 @@ pub(crate) use buckets::prefetch_line;
 use buckets::{Buckets, tag_of};
 use grow::{AT_ONCE_BUCKETS_MAX, BUCKETS_MOVED_PER_CHANGE};
 
-/// What a [`Table`] holds: 8 bytes, a thin owning pointer as a rule.
+/// What a [`Table`] holds: an owning pointer of 6 bytes, or a number of 8 bytes. An item has no padding.
 pub trait Item {
     /// What an item is looked up by.
     type Key: ?Sized;
@@ -93,12 +93,12 @@ impl<T: Item> Table<T> {
 
     /// An empty table with room for `items`.
     pub fn with_capacity(items: usize) -> Table<T> {
-        Table { buckets: Buckets::new(grow::fitting(items)), length: 0, moving: None }
+        Table { buckets: Buckets::new(grow::fitting::<T>(items)), length: 0, moving: None }
     }
 
     /// An empty table that will hold `items` in as many buckets as if they had come one by one.
     pub fn fitting(items: usize) -> Table<T> {
-        Table { buckets: Buckets::new(grow::reached(items)), length: 0, moving: None }
+        Table { buckets: Buckets::new(grow::reached::<T>(items)), length: 0, moving: None }
     }
 
     #[inline]
@@ -211,7 +211,7 @@ impl<T: Item> Table<T> {
         self.length += 1;
         if self.moving.is_some() {
             self.step(BUCKETS_MOVED_PER_CHANGE);
-        } else if self.length > grow::capacity(self.buckets.count()) {
+        } else if self.length > grow::capacity::<T>(self.buckets.count()) {
             self.resize(grow::step_up(self.buckets.count()));
         }
     }
@@ -228,8 +228,8 @@ impl<T: Item> Table<T> {
             *self = Table::new();
         } else if self.moving.is_some() {
             self.step(BUCKETS_MOVED_PER_CHANGE);
-        } else if grow::is_sparse(self.length, self.buckets.count()) {
-            self.resize(grow::fitting(self.length));
+        } else if grow::is_sparse::<T>(self.length, self.buckets.count()) {
+            self.resize(grow::fitting::<T>(self.length));
         }
         Some(item)
     }

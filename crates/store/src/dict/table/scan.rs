@@ -2,10 +2,11 @@
 
 use super::{Item, POSITION_BITS, Table, position_of, start_of};
 use crate::defrag::{Cursor, Mover};
+use crate::dict::PackedBox;
 use crate::rng::Rng;
 
-/// A random pick looks for one of so many cells in a chain; at a load of 5.5 one chain in 50,000 is longer.
-const CHAIN_CELLS: u64 = 16;
+/// A random pick looks for one of so many cells in a chain; at a load of 7.5 one chain in 25,000 is longer.
+const CHAIN_CELLS: u64 = 20;
 /// Failed picks after which the next item in hash order is taken instead.
 const PICKS_MAX: u32 = 256;
 
@@ -64,15 +65,15 @@ impl<T: Item> Table<T> {
 
     /// The same for the table of a value, with its box.
     pub(crate) fn defrag_boxed<'m>(
-        self: &mut Box<Self>,
+        table: &mut PackedBox<Self>,
         cursor: Cursor,
         mover: &mut Mover<'m>,
         visit: impl FnMut(&mut T, &mut Mover<'m>),
     ) -> Cursor {
         if cursor == 0 {
-            mover.boxed(self);
+            table.defrag_box(mover);
         }
-        u64::try_from(cursor).map_or(0, |cursor| self.defrag(cursor, mover, visit).into())
+        u64::try_from(cursor).map_or(0, |cursor| table.defrag(cursor, mover, visit).into())
     }
 
     /// Loads what the items of the next bucket point to while those of this one are visited, and the bucket after it.
@@ -117,7 +118,7 @@ impl<T: Item> Table<T> {
     }
 
     /// A random item, each with the same chance (but for chains that are longer than
-    /// 16 items). `None` when the table is empty.
+    /// 20 items). `None` when the table is empty.
     pub fn random(&self, rng: &mut Rng) -> Option<&T> {
         if self.is_empty() {
             return None;

@@ -132,7 +132,7 @@ fn every_number_is_a_valid_cursor() {
 fn random_picks_are_even_also_while_moving() {
     let mut table = Table::new();
     let mut number = 0;
-    while !(table.is_moving() && table.len() > 500) {
+    while !(table.is_moving() && table.len() > 480) {
         insert(&mut table, number, b"");
         number += 1;
     }
@@ -190,8 +190,8 @@ fn a_moving_table_holds_little_more_than_one_array() {
     let mut table = Table::new();
     for number in 0..items {
         insert(&mut table, number, b"");
-        // 3.6 items a bucket are the fewest, right behind a step of one half; chains come on top.
-        let most = table.len() * BUCKET_BYTES * 10 / 34 + slack;
+        // 5 items a bucket are the fewest, right behind a step of one half; chains come on top.
+        let most = table.len() * BUCKET_BYTES * 10 / 46 + slack;
         assert!(table.bytes() <= most, "{} bytes for {} items", table.bytes(), table.len());
         if number == items / 2 {
             assert!(table.iter().count() == table.len(), "segments that do not exist are left out");
@@ -199,7 +199,7 @@ fn a_moving_table_holds_little_more_than_one_array() {
     }
     for number in 0..items {
         assert!(remove(&mut table, number).is_some());
-        assert!(table.bytes() <= items as usize * BUCKET_BYTES * 10 / 34 + slack);
+        assert!(table.bytes() <= items as usize * BUCKET_BYTES * 10 / 46 + slack);
     }
 }
 
@@ -252,5 +252,16 @@ fn equal_hashes_are_told_apart_by_their_keys() {
     }
     for number in 0..100 {
         assert_eq!(table.find(42 << 40, &number).is_some(), number % 2 == 1);
+    }
+}
+
+#[test]
+fn the_portable_comparison_of_tags_is_exact() {
+    let mut rng = Rng::new(1);
+    let mut tag = || [0, 1, 2, 0x7f, 0x80, 0x81, 0xff][rng.index(7)];
+    for _ in 0..1_000 {
+        let (bytes, tag) = (std::array::from_fn(|_| tag()), tag());
+        let expected: u32 = (0..9).map(|at| u32::from(bytes[at] == tag) << at).sum();
+        assert_eq!(buckets::equal_bytes_portable(&bytes, tag), expected);
     }
 }

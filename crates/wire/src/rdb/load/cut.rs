@@ -114,7 +114,7 @@ struct Frame {
 
 /// How far a value, or something else of several parts, was passed over.
 #[derive(Default)]
-pub(super) struct Passage {
+struct Passage {
     /// Bytes to be passed over unseen.
     skip: u64,
     /// The innermost is the last.
@@ -122,24 +122,18 @@ pub(super) struct Passage {
 }
 
 impl Passage {
-    /// Begins with a value of this type.
-    pub(super) fn begin_value(&mut self, kind: u8) -> Result<(), RdbError> {
-        self.begin(parts_of(kind)?);
-        Ok(())
-    }
-
     fn begin(&mut self, parts: &'static [Part]) {
         self.frames.push(Frame { parts, at: 0, again: 0 });
     }
 
     #[inline]
-    pub(super) fn is_over(&self) -> bool {
+    fn is_over(&self) -> bool {
         self.frames.is_empty() && self.skip == 0
     }
 
     /// Passes one unit; one that is cut off changes nothing.
     #[inline]
-    pub(super) fn unit(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Halt> {
+    fn unit(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Halt> {
         if self.skip > 0 {
             if cursor.0.is_empty() {
                 return Err(Halt::CutOff);

@@ -171,13 +171,6 @@ impl Front {
         mem::take(&mut self.traits)
     }
 
-    /// The entry that was described is not wanted.
-    pub(super) fn forget_traits(&mut self) {
-        self.traits = Traits::default();
-        self.deadlines.clear();
-        self.producers = None;
-    }
-
     /// A part of a value, with the deadlines that were told of its fields, or a stream with its producers.
     pub(super) fn with_deadlines(&mut self, mut part: Value) -> Result<Value, RdbError> {
         if let Value::Stream(stream) = &mut part

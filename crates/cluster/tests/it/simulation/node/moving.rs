@@ -194,24 +194,24 @@ impl Disk {
             && !process.moving.parts.values().any(holds)
     }
 
-    /// The node from which it copies slots.
-    pub(crate) fn giver(&self) -> Option<NodeId> {
-        let mut parts = self.process.as_ref()?.moving.parts.values();
-        parts.find_map(|part| match &part.order.task {
-            MoveTask::Take { from, .. } => Some(from.node),
-            MoveTask::Give { .. } | MoveTask::Drop => None,
-        })
+    /// The number of each move, with the node from which this node copies in that move.
+    pub(crate) fn givers(&self) -> Vec<(u64, Option<NodeId>)> {
+        let parts = self.process.iter().flat_map(|process| &process.moving.parts);
+        Vec::from_iter(parts.map(|(id, part)| match &part.order.task {
+            MoveTask::Take { from, .. } => (*id, Some(from.node)),
+            MoveTask::Give { .. } | MoveTask::Drop => (*id, None),
+        }))
     }
 
-    /// As master: one step of what it copies and removes. `theirs`: process and log of the giver, if that leads and can be reached.
-    pub(crate) fn move_slots(&mut self, theirs: Option<(ProcessId, &[Op])>, now: u64) {
+    /// As master: one step of a move. `theirs`: process and log of the giver, if that leads and can be reached.
+    pub(crate) fn move_slots(&mut self, id: u64, theirs: Option<(ProcessId, &[Op])>, now: u64) {
         let leads = self.mastership(now).is_some();
         let Some(process) = self.process.as_mut().filter(|_| leads) else { return };
         let (epoch, own) = (process.epoch, &process.moving.own);
-        for part in process.moving.parts.values_mut() {
+        if let Some(part) = process.moving.parts.get_mut(&id) {
             if part.slots().iter().any(|at| own.contains(slot(*at))) {
                 // The order is older than the routes, or this is the shard that gives them.
-                continue;
+                return;
             }
             match part.order.task {
                 MoveTask::Give { .. } => {}
