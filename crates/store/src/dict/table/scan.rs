@@ -149,12 +149,14 @@ impl<T: Item> Table<T> {
         let (mut left, mut position, mut is_wrapped) = (count, start, false);
         for _ in 0..16 + count {
             let (buckets, index) = self.home(position);
-            for item in buckets.chain(index) {
-                if left == 0 {
-                    return;
-                }
-                visit(item);
-                left -= 1;
+            let chain = || buckets.chain(index);
+            let length = chain().count();
+            // A part of a chain begins anywhere, or its last items would never be visited.
+            let first = if length > left { rng.index(length) } else { 0 };
+            chain().skip(first).chain(chain().take(first)).take(left).for_each(&mut visit);
+            left = left.saturating_sub(length);
+            if left == 0 {
+                return;
             }
             position = self.behind(position);
             is_wrapped |= position == 0;

@@ -168,6 +168,16 @@ fn samples_stay_within_their_bound_and_do_not_repeat() {
 }
 
 #[test]
+fn samples_reach_every_item() {
+    let (mut table, mut rng, mut seen) = (Table::new(), Rng::new(5), BTreeSet::new());
+    (0..700).for_each(|number| insert(&mut table, number, b""));
+    for _ in 0..10_000 {
+        table.sample(&mut rng, 5, |pair| _ = seen.insert(number_of(pair)));
+    }
+    assert_eq!(seen.len(), 700);
+}
+
+#[test]
 fn scan_mut_visits_what_scan_visits() {
     let mut table = Table::new();
     (0..500).for_each(|number| insert(&mut table, number, b"a"));
