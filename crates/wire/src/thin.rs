@@ -8,7 +8,7 @@
 //! The total counts itself, little-endian: that is how a listpack begins, so the run from there on is one.
 //!
 //! A `Vec<u8>` is 24 bytes; millions of small collections would pay for them, and for another allocation
-//! to put them in. This is 8 bytes, which fit into the entry of the key.
+//! to put them in. This is an [`Address`] of 6 bytes, which fit into the entry of the key.
 //!
 //! An entry can also lend a part of its own allocation to short bytes. They leave that room when their length changes.
 //!
@@ -32,17 +32,39 @@ const HEADER_BYTES: usize = size_of::<u32>();
 /// The address of a lent room must not be a multiple of this.
 pub const OWN_ALIGNMENT: usize = 4;
 
-/// Owned bytes that grow and shrink, below 4 GiB.
+/// A pointer in 6 bytes. Linux maps memory above 2^48 only for a process that asks for such an address.
+#[derive(Clone, Copy, Debug)]
 #[repr(C, packed)]
-pub struct ThinBytes {
-    memory: NonNull<u32>,
-    owns: PhantomData<[u8]>,
+pub struct Address {
+    low: u32,
+    high: u16,
 }
 
-// SAFETY: it owns plain bytes; nothing about it is bound to a thread.
-unsafe impl Send for ThinBytes {}
-// SAFETY: shared references only read.
-unsafe impl Sync for ThinBytes {}
+impl Address {
+    #[inline]
+    pub fn of<T>(pointer: NonNull<T>) -> Address {
+        let address = pointer.as_ptr().expose_provenance() as u64;
+        let high = u16::try_from(address >> 32).expect("an address has 48 bits");
+        Address { low: address as u32, high }
+    }
+
+    #[inline]
+    pub fn number(self) -> usize {
+        (u64::from(self.high) << 32 | u64::from(self.low)) as usize
+    }
+
+    #[inline]
+    pub fn get<T>(self) -> NonNull<T> {
+        // SAFETY: `of` has kept all bits of a pointer that was not null.
+        unsafe { NonNull::new_unchecked(std::ptr::with_exposed_provenance_mut(self.number())) }
+    }
+}
+
+/// Owned bytes that grow and shrink, below 4 GiB.
+pub struct ThinBytes {
+    address: Address,
+    owns: PhantomData<[u8]>,
+}
 
 /// Of the allocation for so many bytes.
 fn layout(length: usize) -> Layout {
@@ -76,7 +98,7 @@ impl ThinBytes {
             to.copy_from_nonoverlapping(NonNull::from(bytes).cast(), copied);
             to.add(copied).write_bytes(0, length - copied);
         }
-        ThinBytes { memory, owns: PhantomData }
+        ThinBytes { address: Address::of(memory), owns: PhantomData }
     }
 
     /// Moves the total and the bytes into a lent room. When they leave the room or are dropped, the total there becomes 0.
@@ -87,25 +109,30 @@ impl ThinBytes {
     pub unsafe fn move_to(&mut self, room: NonNull<u8>) {
         assert!(!room.addr().get().is_multiple_of(OWN_ALIGNMENT), "the address marks a lent room");
         // SAFETY: the caller vouches for the room, which is other memory.
-        unsafe { room.copy_from_nonoverlapping(self.memory.cast(), self.with_total().len()) };
-        *self = ThinBytes { memory: room.cast(), owns: PhantomData };
+        unsafe { room.copy_from_nonoverlapping(self.memory().cast(), self.with_total().len()) };
+        *self = ThinBytes { address: Address::of(room), owns: PhantomData };
+    }
+
+    #[inline]
+    fn memory(&self) -> NonNull<u32> {
+        self.address.get()
     }
 
     #[inline]
     fn is_in_lent_room(&self) -> bool {
-        !self.memory.addr().get().is_multiple_of(OWN_ALIGNMENT)
+        !self.address.number().is_multiple_of(OWN_ALIGNMENT)
     }
 
     #[inline]
     fn length(&self) -> usize {
         // SAFETY: the allocation starts with the total, which is at least its own size.
-        unsafe { u32::from_le(self.memory.read_unaligned()) as usize - HEADER_BYTES }
+        unsafe { u32::from_le(self.memory().read_unaligned()) as usize - HEADER_BYTES }
     }
 
     #[inline]
     fn first(&self) -> NonNull<u8> {
         // SAFETY: the allocation is at least as long as the header.
-        unsafe { self.memory.add(1).cast() }
+        unsafe { self.memory().add(1).cast() }
     }
 
     /// Cuts the end off, or puts zeros there.
@@ -120,14 +147,14 @@ impl ThinBytes {
         let (total, from, to) = (total(length), layout(old), layout(length));
         if from != to {
             // SAFETY: allocated with the layout `from`; the new size is not 0.
-            let memory = unsafe { realloc(self.memory.as_ptr().cast(), from, to.size()) };
+            let memory = unsafe { realloc(self.memory().as_ptr().cast(), from, to.size()) };
             let memory = NonNull::new(memory).unwrap_or_else(|| handle_alloc_error(to));
-            self.memory = memory.cast();
+            self.address = Address::of(memory);
         }
         // SAFETY: the allocation has room for `length` bytes behind the total; those up to the shorter
         // one are initialised, the others are written here.
         unsafe {
-            self.memory.write(total);
+            self.memory().write(total);
             if length > old {
                 self.first().add(old).write_bytes(0, length - old);
             }
@@ -146,7 +173,7 @@ impl ThinBytes {
     pub fn with_total(&self) -> &[u8] {
         // SAFETY: the total and so many bytes behind it are initialised, borrowed as long as `self`.
         unsafe {
-            let first = self.memory.cast::<u8>().as_ptr();
+            let first = self.memory().cast::<u8>().as_ptr();
             std::slice::from_raw_parts(first, HEADER_BYTES + self.length())
         }
     }
@@ -179,10 +206,10 @@ impl Drop for ThinBytes {
     fn drop(&mut self) {
         if self.is_in_lent_room() {
             // SAFETY: the room is valid until this write.
-            return unsafe { self.memory.write_unaligned(0) };
+            return unsafe { self.memory().write_unaligned(0) };
         }
         // SAFETY: allocated with the layout of this very length.
-        unsafe { dealloc(self.memory.as_ptr().cast(), layout(self.length())) }
+        unsafe { dealloc(self.memory().as_ptr().cast(), layout(self.length())) }
     }
 }
 
@@ -262,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_one_word() {
-        assert_eq!(size_of::<Option<ThinBytes>>(), 8);
+    fn takes_six_bytes_without_alignment() {
+        assert_eq!((size_of::<ThinBytes>(), align_of::<ThinBytes>()), (6, 1));
     }
 }

@@ -10,7 +10,8 @@
 
 use std::ptr::NonNull;
 
-use super::pointers::Address;
+use wire::thin::Address;
+
 use crate::defrag::Mover;
 use crate::memory::heap;
 

@@ -27,9 +27,8 @@ use std::ptr::NonNull;
 
 use base::UnixMs;
 use base::buffer::{Buffer, Shared};
-use wire::thin::{OWN_ALIGNMENT, ThinBytes};
+use wire::thin::{Address, OWN_ALIGNMENT, ThinBytes};
 
-use super::pointers::Address;
 use super::{Item, hash_of};
 use crate::defrag::{Cursor, Mover};
 use crate::memory::heap;

@@ -15,7 +15,7 @@ mod elements;
 mod entry;
 mod hash;
 mod items;
-mod pointers;
+mod packed_box;
 mod table;
 
 pub use elements::Elements;
@@ -23,6 +23,6 @@ pub use entry::Entry;
 pub(crate) use hash::hash_of_number;
 pub use hash::{HashSeed, hash_of};
 pub use items::{Bytes, Pair, Scored};
-pub(crate) use pointers::PackedBox;
+pub(crate) use packed_box::PackedBox;
 pub use table::{Item, Table};
 pub(crate) use table::{position_of, prefetch_line};

@@ -167,5 +167,5 @@ fn due_fields_are_invisible_but_there() {
 #[test]
 fn a_hash_pays_nothing_for_deadlines_that_it_has_not() {
     assert_eq!(size_of::<Hash>(), size_of::<Fields>());
-    assert_eq!(size_of::<Hash>(), 9);
+    assert_eq!(size_of::<Hash>(), 7);
 }

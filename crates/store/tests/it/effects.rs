@@ -138,8 +138,8 @@ fn small_collections_stay_in_their_entries_while_they_grow() {
         store.apply(0, &Effect::ZsetAdd { key: b"zset", members: vec![(1.0, name)] }).unwrap();
     }
     let bytes = |key: &str| store.db(0).get(key.as_bytes()).unwrap().heap_bytes(0);
-    // 15 bytes, the key, and a listpack of 43, 25 and 31 bytes.
-    assert_eq!(["hash", "set", "zset"].map(bytes), [62, 43, 50]);
+    // 13 bytes, the key, and a listpack of 43, 25 and 31 bytes. The set has a byte of padding.
+    assert_eq!(["hash", "set", "zset"].map(bytes), [60, 42, 48]);
 }
 
 #[test]

@@ -35,8 +35,9 @@ use std::mem::{ManuallyDrop, size_of};
 use std::ops::Range;
 use std::ptr::NonNull;
 
+use wire::thin::Address;
+
 use crate::defrag::Mover;
-use crate::dict::pointers::Address;
 
 /// Bytes of a bucket.
 pub(super) const BUCKET_BYTES: usize = LINE_BYTES;
