@@ -37,9 +37,10 @@ fn usage(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-/// Gives freed memory back to the system, in the background, after what waits to be freed. The allocator does so on its own,
-/// some seconds later.
+/// Gives freed memory back to the system, in the background, after the values that wait to be freed.
 fn purge(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
+    // Each place in the executor's cache would keep its slab.
+    store::memory::settle();
     cx.keys.store().graveyard().discard(GiveBack, usize::MAX);
     cx.reply.ok();
     Ok(())
