@@ -73,7 +73,7 @@ pub(super) fn save(executor: &mut Executor) -> Result<bool, AloneError> {
 
 /// Turns until no image is being made.
 fn finish(executor: &mut Executor) -> Result<(), AloneError> {
-    while !matches!(executor.node.checkpointer.saving, Saving::Idle | Saving::Unavailable) {
+    while executor.node.checkpointer.saving != Saving::Idle {
         executor.turn()?;
     }
     Ok(())

@@ -70,7 +70,9 @@ enum Order {
 /// Asks for a checkpoint; refused when one of its kind is on its way.
 fn want_save(cx: &mut NodeContext<'_>, kind: SaveKind) -> Result<Order, Stop> {
     match cx.node.checkpointer.saving {
-        Saving::Unavailable => Err(error("ERR This node keeps its data in memory only")),
+        Saving::Idle if cx.command.keys.log().is_none() => {
+            Err(error("ERR This node keeps its data in memory only"))
+        }
         Saving::Wanted(running) | Saving::Running(running) if running == kind => {
             let is_rewrite = kind == SaveKind::Rewrite;
             Err(error(if is_rewrite { REWRITE_IN_PROGRESS } else { IN_PROGRESS }))
@@ -94,7 +96,7 @@ fn cancel_save(cx: &mut NodeContext<'_>) -> CmdResult {
     let is_running = match node.checkpointer.saving {
         Saving::Running(SaveKind::Snapshot) => true,
         Saving::Running(SaveKind::Rewrite) => !is_snapshot_next,
-        Saving::Wanted(_) | Saving::Idle | Saving::Unavailable => false,
+        Saving::Wanted(_) | Saving::Idle => false,
     };
     let text = if is_running {
         match node.checkpointer.requests.settled() {

@@ -37,6 +37,7 @@ use wire::resp::reply::ErrorReply;
 use super::export::Export;
 use super::lower_priority;
 use super::requests::CheckpointRequests;
+use crate::client::Session;
 use crate::clock::{Times, awake_clock, wall_clock};
 use crate::config::SavePoint;
 use crate::environment::Environment;
@@ -86,9 +87,7 @@ const DISK_PATIENCE: Duration = Duration::from_millis(2);
 /// The state of checkpoints on demand. A command sets `Wanted`, and the [`Checkpointer`] does the rest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Saving {
-    /// There is no directory to write to.
     #[default]
-    Unavailable,
     Idle,
     Wanted(SaveKind),
     Running(SaveKind),
@@ -232,6 +231,9 @@ impl Checkpointer {
         self.note_outcome(env, front, keys);
         if self.is_draining || self.running.is_some() {
             self.work(env, keys);
+            if !self.is_draining && self.running.is_none() {
+                rerun_debug_commands(front);
+            }
         } else if held > held_max / 2 && !keys.scrub.is_walking() {
             // It is still being freed after an earlier walk. The next one would be given up for it.
             self.pace = Pace::Waiting;
@@ -314,14 +316,9 @@ impl Checkpointer {
             self.saving = Saving::Wanted(kind);
         }
         let is_for_replicas = !matches!(self.saving, Saving::Wanted(_));
-        match (keys.log().is_some(), self.saving) {
-            (true, Saving::Unavailable) => self.saving = Saving::Idle,
-            (true, Saving::Wanted(kind)) => {
-                self.requests.want_own();
-                self.saving = Saving::Running(kind);
-            }
-            (false, Saving::Idle) => self.saving = Saving::Unavailable,
-            _ => {}
+        if let (Some(_), Saving::Wanted(kind)) = (keys.log(), self.saving) {
+            self.requests.want_own();
+            self.saving = Saving::Running(kind);
         }
         if !self.requests.begin_round(self.told) {
             return self.begin_slots_image(env, front, keys);
@@ -525,7 +522,7 @@ impl Checkpointer {
     fn end_save(&mut self, front: &mut Frontend, now: UnixMs, outcome: Result<(), &str>) {
         let kind = match self.saving {
             Saving::Wanted(kind) | Saving::Running(kind) => kind,
-            Saving::Unavailable | Saving::Idle => SaveKind::Snapshot,
+            Saving::Idle => SaveKind::Snapshot,
         };
         self.saving = self.save_next.take().map_or(Saving::Idle, Saving::Wanted);
         self.round_op = None;
@@ -576,14 +573,21 @@ fn answer_savers(front: &mut Frontend, kind: SaveKind, problem: Option<&str>) {
     let error = problem.map(|reason| ErrorReply::from(format!("ERR {reason}")));
     for session in front.clients.iter() {
         let token = session.token;
-        match session.blocked.as_ref().map(|parked| parked.command.spec.name) {
-            Some("save") if kind == SaveKind::Snapshot => {
-                front.requests.push(Request::Unblock { token, error: error.clone() });
-            }
-            Some("debug") => front.requests.push(Request::Rerun(token)),
-            _ => {}
+        if kind == SaveKind::Snapshot && is_blocked_in(session, "save") {
+            front.requests.push(Request::Unblock { token, error: error.clone() });
         }
     }
+    rerun_debug_commands(front);
+}
+
+/// DEBUG RELOAD waits for the end of any walk, also the walk for a move.
+fn rerun_debug_commands(front: &mut Frontend) {
+    let waiting = front.clients.iter().filter(|session| is_blocked_in(session, "debug"));
+    front.requests.extend(waiting.map(|session| Request::Rerun(session.token)));
+}
+
+fn is_blocked_in(session: &Session, command: &str) -> bool {
+    session.blocked.as_ref().is_some_and(|parked| parked.command.spec.name == command)
 }
 
 /// What a checkpoint may hold in memory until it is written (bytes). Without `maxmemory` only the size of the data bounds it.

@@ -47,7 +47,9 @@ impl Executor {
         self.answer_waiting();
         let patience = self.patience_of_parts(now);
         self.parts_due = now.plus_ms(patience.min(FAR_DEADLINE).as_millis() as u64);
-        if is_global || !self.node.moves.is_idle() || patience <= NEAR_DEADLINE {
+        // A load may end between two turns.
+        let is_busy = is_global || !self.node.moves.is_idle() || self.node.env.is_loading;
+        if is_busy || patience <= NEAR_DEADLINE {
             self.node.parts_rest_until = None;
         }
     }

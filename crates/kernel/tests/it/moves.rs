@@ -239,6 +239,25 @@ fn slots_move_while_clients_write() {
 }
 
 #[test]
+fn a_reload_waits_only_until_the_image_of_a_move_is_made() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut shards = Shards::start(dir.path());
+    for line in ["MSET {bar}a 1 {bar}b 2 {bar}c 3", "CONFIG SET rdb-key-save-delay 600000000"] {
+        assert_eq!(shards.say(0, line), "OK");
+    }
+    shards.begin_copy();
+    let mut client = shards.connect(0);
+    let is_blocked =
+        |shards: &mut Shards| shards.say(0, "INFO clients").contains("blocked_clients:1\r\n");
+    until("a reload meets the walk", || {
+        client.send(b"DEBUG RELOAD\r\n").unwrap();
+        is_blocked(&mut shards)
+    });
+    shards.say(0, "CONFIG SET rdb-key-save-delay 0");
+    until("the reload has run", || !is_blocked(&mut shards));
+}
+
+#[test]
 fn the_giver_keeps_its_copy_until_the_taker_serves_the_slots() {
     let dir = tempfile::tempdir().unwrap();
     let mut shards = Shards::start(dir.path());
