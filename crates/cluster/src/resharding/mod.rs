@@ -122,7 +122,9 @@ fn advance(
             let is_calm = from.switchover.is_none() && to.switchover.is_none();
             let is_ready = is_led && is_calm && taken.stage == FOLLOWING && seen.is_close();
             let pause_ms = (RETRY_MS * u64::from(seen.vain())).min(RETRY_MS_MAX);
-            (is_ready && is_oldest && is_protected && seen.phase_ms(now) >= pause_ms)
+            // Deleting the copy of an older move could release the stamps of this move as well.
+            let is_next = is_oldest && !older_has_failed;
+            (is_ready && is_next && is_protected && seen.phase_ms(now) >= pause_ms)
                 .then_some(SlotChange::FenceMove { id, fenced: true })
         }
         MovePhase::Fence { .. } if !is_protected => {
