@@ -559,9 +559,10 @@ impl Keepers {
                 None
             }
             Ok(Renewed::Orders(orders)) => {
-                self.idleness.may_renew = orders.may_renew;
                 let (cluster, servers) = (orders.cluster, orders.config_servers.clone());
-                if self.take(*orders) {
+                let (may_renew, is_taken) = (orders.may_renew, self.take(*orders));
+                self.idleness.may_renew = may_renew && is_taken;
+                if is_taken {
                     client.learn(&servers);
                 } else if cluster == self.host.cluster {
                     client.turn_away();

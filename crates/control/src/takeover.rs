@@ -151,6 +151,13 @@ impl LastReports {
         }
     }
 
+    /// The host has confirmed that its newest report still holds.
+    pub(crate) fn renew(&self, host: &str) {
+        if let Some((at, _)) = self.lock().get_mut(host) {
+            *at = clock::tick();
+        }
+    }
+
     /// Each report with its age in ms.
     pub(crate) fn all(&self) -> Vec<(HostReport, u64)> {
         let (reports, now) = (self.lock().clone(), clock::tick());

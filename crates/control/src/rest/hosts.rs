@@ -102,6 +102,7 @@ pub(super) async fn renew(
     let (report, held) = last
         .and_then(|(report, orders)| Some((report.renewed(&renewal)?, orders)))
         .ok_or_else(|| ApiError::new(ErrorCode::Stale, "the renewed report is not known here"))?;
+    app.reports.renew(&host);
     controller.accept(&report)?;
     // Nothing has changed, so only a deadline can lead to a decision. The periodic check of backups sets the pace.
     if controller.with(|_, observed, now| observed.backups.is_time(now))? {
