@@ -221,6 +221,13 @@ impl Grouping {
         group.map_or(plain, |group| group.slot)
     }
 
+    /// Whether `next` gives the key another slot. Most keys are in no group, and need no checksum for that.
+    pub fn moves(&self, key: &[u8], next: &Grouping) -> bool {
+        let hashed = hash_tag(key);
+        let mut groups = self.ranges().iter().chain(next.ranges()).flat_map(|(_, it)| it.iter());
+        groups.any(|group| group.matches(hashed)) && self.slot_of(key) != next.slot_of(key)
+    }
+
     fn ranges(&self) -> &[(usize, KeyGroups)] {
         static PLAIN: [(usize, KeyGroups); 1] = [(0, KeyGroups(Vec::new()))];
         self.0.as_deref().unwrap_or(&PLAIN)

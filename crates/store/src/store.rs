@@ -26,6 +26,8 @@ use crate::value::Body;
 pub const DATABASES_DEFAULT: u16 = 16;
 /// Calls of [`Store::step`] after which the thread returns its cached places, so that their slabs can run empty.
 const STEPS_PER_FLUSH: usize = 16;
+/// A search fetches the entry that lies this far ahead, so that cache misses overlap.
+const PREFETCH_DISTANCE: usize = 16;
 
 /// All databases of a shard.
 #[derive(Debug)]
@@ -80,9 +82,14 @@ impl Store {
     /// Visits the entries to which `next` gives another slot, each with its database.
     pub fn for_each_regrouped(&self, next: &Grouping, mut visit: impl FnMut(u16, &Entry)) {
         let slots = self.grouping.slots_changed_by(next);
-        let moves = |it: &&Entry| self.grouping.slot_of(it.key()) != next.slot_of(it.key());
-        for (number, db) in (0..).zip(&self.dbs) {
-            db.iter_in(&slots).filter(moves).for_each(|entry| visit(number, entry));
+        for (number, db) in (0..).zip(&self.dbs).filter(|(_, db)| !db.is_empty()) {
+            let mut ahead = db.iter_in(&slots).skip(PREFETCH_DISTANCE);
+            for entry in db.iter_in(&slots) {
+                ahead.next().into_iter().for_each(Entry::prefetch);
+                if self.grouping.moves(entry.key(), next) {
+                    visit(number, entry);
+                }
+            }
         }
     }
 

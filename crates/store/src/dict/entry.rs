@@ -29,7 +29,7 @@ use base::UnixMs;
 use base::buffer::{Buffer, Shared};
 use wire::thin::{Address, OWN_ALIGNMENT, ThinBytes};
 
-use super::{Item, hash_of};
+use super::{Item, hash_of, prefetch_line};
 use crate::defrag::{Cursor, Mover};
 use crate::memory::heap;
 use crate::value::{Body, INLINE_BYTES_MAX, Kind, StringRef, Value};
@@ -253,6 +253,12 @@ impl Entry {
     fn room(&self) -> (NonNull<u8>, usize) {
         let padding = room_padding(self.inline_offset());
         (self.at(self.inline_offset() + padding), self.inline_length() - padding)
+    }
+
+    /// Asks the CPU to load the beginning of the entry.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        prefetch_line(self.head.get().as_ptr());
     }
 
     #[inline]
