@@ -30,7 +30,8 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
-    let site = start(&options.bin.path(root)?, options.keys)?;
+    // The jobs would form their group again.
+    let site = start(&options.bin.path(root)?, options.keys, &["--set", "keep-together-auto=no"])?;
     let instance = Instance::ready(&site, "default");
     let (mut client, pids) =
         (instance.client(), [site.pids_of("node"), instance.proxies()].concat());
@@ -48,12 +49,12 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
 
 /// The time in which the queue moves into one shard.
 pub(crate) fn time(binary: &Path, keys: usize) -> Result<Duration> {
-    let site = start(binary, keys)?;
+    let site = start(binary, keys, &[])?;
     Ok(change(&Instance::ready(&site, "default"), 0, "bull:*")?.0)
 }
 
-fn start(binary: &Path, keys: usize) -> Result<Site> {
-    let options = ["--shards", "3", "--proxies", "1", "--set", "keep-together-auto=no"];
+fn start(binary: &Path, keys: usize, more: &[&str]) -> Result<Site> {
+    let options = [&["--shards", "3", "--proxies", "1"], more].concat();
     let site = running(&binary.to_string_lossy(), &options);
     fill(&mut site.client(), keys)?;
     Ok(site)

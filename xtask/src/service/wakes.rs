@@ -12,8 +12,8 @@ use super::load::Load;
 use crate::bounds::Bounds;
 use crate::servers::{Binary, Program, pin};
 
-/// Shards, and the most sleeps and system calls for each SET.
-const BOUNDS: [(u16, f64, f64); 3] = [(STANDARD, 0.3, 1.0), (3, 1.4, 5.3), (16, 8.1, 23.0)];
+/// Shards, and the most sleeps and system calls for each SET. The bounds leave room for slower machines, whose batches differ.
+const BOUNDS: [(u16, f64, f64); 3] = [(STANDARD, 0.12, 1.1), (3, 0.6, 4.0), (16, 1.6, 9.0)];
 /// With more cores the batches are smaller, so the bounds hold for two cores.
 const CORES: &str = "0,1";
 const EVENT: &str = "raw_syscalls:sys_enter";
