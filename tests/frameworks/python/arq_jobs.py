@@ -39,4 +39,4 @@ def check() -> None:
 
 
 def submit(number: int) -> None:
-    wait(POOL.enqueue_job("note", number))
+    assert wait(POOL.enqueue_job("note", number)) is not None, "arq has dropped the job, because EXEC replied null"
