@@ -23,16 +23,22 @@ use base::buffer::{Buffer, Shared};
 const KEPT_CAPACITY_MAX: usize = 64 << 10;
 /// A chunk of at least this many bytes is sealed before more is appended.
 const CHUNK_BYTES: usize = 1 << 20;
+/// Output of this many bytes is taken as the beginning of a large burst, if the previous burst was large.
+const BURST_BEGINNING_BYTES: usize = 4 << 10;
 /// Chunks that leave with one system call.
 const PIECES_MAX: usize = 16;
 
 /// Output of one connection: appended by its owner, released when it may leave.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Output {
     sealed: VecDeque<Buffer>,
     /// Bytes of all sealed chunks.
     sealed_bytes: usize,
     newest: Vec<u8>,
+    /// At this length, `newest` is sealed or gets the room of `burst_bytes`.
+    full_at: usize,
+    /// The length of the last large buffer that was given back. A buffer that grows to that length in steps copies all bytes again.
+    burst_bytes: usize,
     /// Bytes of the oldest chunk that are in the kernel's hands.
     sent: usize,
     /// Stream position of the oldest chunk.
@@ -48,6 +54,22 @@ pub(crate) fn allocated(buffer: &Vec<u8>) -> usize {
     if buffer.capacity() == 0 { 0 } else { size_class(buffer.capacity()) }
 }
 
+impl Default for Output {
+    fn default() -> Output {
+        Output {
+            sealed: VecDeque::new(),
+            sealed_bytes: 0,
+            newest: Vec::new(),
+            full_at: CHUNK_BYTES,
+            burst_bytes: 0,
+            sent: 0,
+            base: 0,
+            released: 0,
+            spent: Vec::new(),
+        }
+    }
+}
+
 impl Output {
     /// The buffer to append to. Bytes that were there before must stay as they are.
     #[inline]
@@ -58,10 +80,21 @@ impl Output {
     /// As [`Output::buffer`]; a buffer that has grown large is sealed first, so the one given may be a new one.
     #[inline]
     pub fn chunk(&mut self) -> &mut Vec<u8> {
-        if self.newest.len() >= CHUNK_BYTES {
-            self.seal();
+        if self.newest.len() >= self.full_at {
+            self.make_room();
         }
         &mut self.newest
+    }
+
+    #[cold]
+    fn make_room(&mut self) {
+        self.full_at = CHUNK_BYTES;
+        let burst_bytes = std::mem::take(&mut self.burst_bytes);
+        if self.newest.len() >= CHUNK_BYTES {
+            self.seal();
+        } else {
+            self.newest.reserve_exact(burst_bytes.saturating_sub(self.newest.len()));
+        }
     }
 
     #[cold]
@@ -180,6 +213,7 @@ impl Output {
             if self.newest.capacity() >= CHUNK_BYTES {
                 self.spent.push(std::mem::take(&mut self.newest));
             } else if self.newest.capacity() > KEPT_CAPACITY_MAX {
+                (self.burst_bytes, self.full_at) = (self.newest.len(), BURST_BEGINNING_BYTES);
                 self.newest = Vec::new();
             } else {
                 self.newest.clear();
@@ -377,6 +411,24 @@ mod tests {
             assert_eq!(output.end(), wanted.len() as u64);
             assert!(output.into_unsent() == wanted[sent..], "{sent} sent, {later} later");
         }
+    }
+
+    #[test]
+    fn a_second_burst_gets_its_room_at_once() {
+        let mut output = Output::default();
+        let mut growths_in_burst = || {
+            let mut capacities = Vec::new();
+            for _ in 0..30 {
+                output.chunk().extend([0; 16 << 10]);
+                capacities.push(output.buffer().capacity());
+            }
+            output.release();
+            output.advance(output.pending());
+            assert_eq!(output.allocated(), 0);
+            capacities.dedup();
+            capacities.len()
+        };
+        assert_eq!([growths_in_burst(), growths_in_burst(), growths_in_burst()], [6, 2, 2]);
     }
 
     #[test]
