@@ -107,8 +107,9 @@ impl Loader {
         let loaded = link.call(&Call::Load, bytes).json::<Loaded>().await;
         let loaded = loaded.map_err(|error| format!("the master here: {error}"))?;
         self.slots_max.set(loaded.slots_max.max(1));
-        if !loaded.is_unused {
-            sleep(begun.elapsed().min(PAUSE)).await;
+        let period = loaded.period_us.map_or(2 * begun.elapsed(), Duration::from_micros);
+        if let Some(rest) = period.checked_sub(begun.elapsed()) {
+            sleep(rest.min(PAUSE)).await;
         }
         Ok(loaded.missing)
     }

@@ -120,6 +120,12 @@ impl ClientWatch {
     pub(crate) fn is_unused(&mut self, counters: &Stats) -> bool {
         std::mem::replace(&mut self.commands, counters.commands) == counters.commands
     }
+
+    /// The least time from one step to the next, if a step keeps the executor busy for `step`. Clients get as much time as the
+    /// mover. The time in which a step waits for its turn or for replicas is the clients' time already.
+    pub(crate) fn period(&mut self, step: Duration, counters: &Stats) -> Duration {
+        if self.is_unused(counters) { Duration::ZERO } else { 2 * step }
+    }
 }
 
 #[cfg(test)]

@@ -350,9 +350,9 @@ pub struct Loaded {
     pub missing: Vec<SlotRange>,
     /// The most slots for the next copy. A load also rewrites the shard's own keys of these slots, while clients wait.
     pub slots_max: u16,
-    /// No client has used the master since the previous load, so the next load needs no rest.
+    /// The least time from the beginning of this load to the next load, µs. A master of 0.4.0 says nothing.
     #[serde(default)]
-    pub is_unused: bool,
+    pub period_us: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -24,7 +24,7 @@ use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 use super::calls::{DAMAGED, NOT_NOW, shared_slot};
 use super::{Regions, member_of, own_slots};
-use crate::clock::Times;
+use crate::clock::{Times, awake_clock};
 use crate::keyspace::{Global, Keyspace, Writer, ranges_of};
 use crate::stats::Stats;
 
@@ -205,7 +205,7 @@ impl Regions {
         counters: &Stats,
     ) -> Result<Loaded, ErrorReply> {
         let origin = self.order.as_ref().map(|order| order.origin).ok_or(NOT_NOW)?;
-        let own = own_slots(keys);
+        let (own, began) = (own_slots(keys), awake_clock());
         if !bytes.is_empty() {
             let chunk = Chunk::decode(bytes).ok_or(DAMAGED)?;
             // A chunk may come twice.
@@ -219,10 +219,11 @@ impl Regions {
             .map(|slots| SlotRange { start: slots.start, end: slots.end });
         let slot_bytes = store::memory::used_bytes() as usize / own.len().max(1);
         let slots_max = (CHUNK_BYTES / slot_bytes.max(1)).clamp(1, CHUNK_SLOTS) as u16;
+        let period = self.load_clients.period(awake_clock().since(began), counters);
         Ok(Loaded {
             missing: missing.collect(),
             slots_max,
-            is_unused: self.load_clients.is_unused(counters),
+            period_us: Some(period.as_micros() as u64),
         })
     }
 
