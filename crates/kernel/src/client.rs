@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use acl::User;
-use base::{Epoch, Position, RedisVersion, UnixMs};
+use base::{Epoch, Position, RedisVersion, Tick, UnixMs};
 use catalog::CommandSpec;
 use catalog::tracking::Tracked;
 use hashbrown::HashMap;
@@ -241,6 +241,7 @@ pub struct Watched {
     pub key: Box<[u8]>,
     /// The key had expired already when WATCH came, so its expiry is no change.
     pub was_expired: bool,
+    pub since: Tick,
 }
 
 /// What a client listens to.

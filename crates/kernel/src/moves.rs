@@ -43,6 +43,7 @@ use crate::keyspace::Keyspace;
 use crate::pacer::{Others, Pacer};
 use crate::replicate::Replication;
 use crate::sharding::Sharding;
+use crate::sharding::fence::recently_watched;
 use crate::surroundings::Surroundings;
 
 /// How long records of clients of the giving shard are applied between two turns, for all moves together.
@@ -78,6 +79,8 @@ pub(crate) struct Moves {
     is_news: bool,
     /// Slots on which commands are held.
     fenced: Option<SlotSet>,
+    /// Slots whose fence is ordered and has not begun. A new WATCH of their keys is held.
+    closing: Option<SlotSet>,
     pacer: Pacer,
     /// Counts the slices, so that the moves take turns at beginning a slice.
     slices: usize,
@@ -131,6 +134,7 @@ impl Moves {
         self.is_news = true;
         if let Some(sharding) = sharding {
             sharding.note_moves(&self.slots());
+            sharding.closing.clone_from(&self.closing);
             sharding.fence(self.fenced.as_ref());
         }
     }
@@ -145,13 +149,17 @@ impl Moves {
         let Surroundings { env, front, keys, mut sharding, .. } = around;
         let master = role.filter(|role| role.is_master() && sharding.is_some());
         self.assign(keys, master.is_some());
-        let is_released = self.renew_fence(sharding.as_deref_mut(), keys);
+        let is_released = self.renew_fence(sharding.as_deref_mut(), front, keys)
+            | self.renew_closing(sharding.as_deref_mut());
         self.exchange(keys, monotonic_clock());
         (self.is_news, self.rest) = (false, None);
         if let (Some(replication), Some(sharding)) = (master, sharding)
             && keys.may_clean_up()
         {
             self.work(MoveContext { env, front, replication, sharding }, keys, awake_clock());
+        }
+        if self.closing.is_some() {
+            self.rest = Some(self.rest.map_or(LOOK, |rest| rest.min(LOOK)));
         }
         is_released
     }
@@ -234,9 +242,32 @@ impl Moves {
         }
     }
 
+    /// Notes the slots whose fence has yet to begin. Returns whether a WATCH that was held may run.
+    fn renew_closing(&mut self, sharding: Option<&mut Sharding>) -> bool {
+        let mut closing = None::<SlotSet>;
+        for Move { order, work, .. } in &self.all {
+            if order.task == (MoveTask::Give { fenced: true })
+                && matches!(work, Some(Work::Give(give)) if !give.is_fenced)
+            {
+                let slots = closing.get_or_insert_default();
+                order.slots.iter().for_each(|slot| slots.insert(slot));
+            }
+        }
+        let former = std::mem::replace(&mut self.closing, closing);
+        if let Some(sharding) = sharding {
+            sharding.closing.clone_from(&self.closing);
+        }
+        former.is_some() && former != self.closing
+    }
+
     /// Begins and ends fences. Between two turns no command runs, so whatever was written on these slots is in the log by now. Returns
     /// whether commands that were held may run.
-    fn renew_fence(&mut self, sharding: Option<&mut Sharding>, keys: &mut Keyspace) -> bool {
+    fn renew_fence(
+        &mut self,
+        sharding: Option<&mut Sharding>,
+        front: &Frontend,
+        keys: &mut Keyspace,
+    ) -> bool {
         // A fence has an op of its own, behind which nothing may come while another one holds all writes.
         // Transactions and the caches of proxies cannot follow their keys to another shard, so they end first.
         let may_begin = keys.may_clean_up()
@@ -247,6 +278,13 @@ impl Moves {
         for Move { order, work, .. } in &mut self.all {
             let Some(Work::Give(give)) = work else { continue };
             let is_wanted = matches!(order.task, MoveTask::Give { fenced: true });
+            let is_leaving = |key| order.slots.contains(keys.grouping().slot_of(key));
+            if is_wanted
+                && !give.is_fenced
+                && recently_watched(front, keys, monotonic_clock()).any(is_leaving)
+            {
+                continue;
+            }
             if is_wanted && !give.is_fenced && !may_begin {
                 keys.transactions.table.pause(Pause::Parts, monotonic_clock().plus_ms(PAUSE_MS));
             }

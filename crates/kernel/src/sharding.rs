@@ -13,7 +13,7 @@
 
 mod cuts;
 mod failures;
-mod fence;
+pub(crate) mod fence;
 mod whole;
 
 use std::net::SocketAddr;
@@ -58,6 +58,8 @@ pub(crate) struct Sharding {
     slots: SlotSet,
     /// Those of them that are not about to be another shard's; `None`: none is.
     open: Option<SlotSet>,
+    /// The slots whose fence is ordered, and waits for the EXEC of clients that watch keys.
+    pub(crate) closing: Option<SlotSet>,
     /// Those of them that no order of a move names, if one names any: see [`Sharding::own`].
     settled: Option<SlotSet>,
     pub(crate) standing: Standing,
@@ -149,7 +151,8 @@ impl Sharding {
         let own = routes.shards.iter().find(|route| route.shard == owner.shard);
         let slots = own.map(|route| route.slots.clone()).unwrap_or_default();
         let (standing, failures) = (Standing::None, Failures::default());
-        Sharding { owner, routes, slots, open: None, settled: None, standing, failures }
+        let (open, closing, settled) = (None, None, None);
+        Sharding { owner, routes, slots, open, closing, settled, standing, failures }
     }
 
     /// Slots for which this node answers. A replica leaves those that move to the masters: it may be the last to hear that they are

@@ -12,7 +12,7 @@ use super::{
     TimeoutReply, table,
 };
 use crate::client::{Session, Transaction, Watched};
-use crate::clock::wall_clock_micros;
+use crate::clock::{monotonic_clock, wall_clock_micros};
 use crate::keyspace::Keyspace;
 use crate::monitor::{self, Shown};
 use crate::stats::Ended;
@@ -53,6 +53,7 @@ fn watch(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if cx.session.transaction.is_some() {
         return Err(ErrorReply::new("ERR WATCH inside MULTI is not allowed").into());
     }
+    let since = monotonic_clock();
     for key in args.iter_from(1) {
         let db = cx.session.db;
         if cx.keys.interest.is_watching(db, key, cx.session.token) {
@@ -62,7 +63,7 @@ fn watch(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         cx.keys.settle(key);
         let was_expired = cx.keys.is_expired(db, key);
         cx.keys.interest.watch(db, key, cx.session.token);
-        cx.session.watched.push(Watched { db, key: key.into(), was_expired });
+        cx.session.watched.push(Watched { db, key: key.into(), was_expired, since });
     }
     cx.reply.ok();
     Ok(())

@@ -1,10 +1,14 @@
 //! Admits and runs the steps of a change of `keep-together`.
 
-use base::Tick;
+use std::ops::Range;
+
+use base::{KeyGroups, Slot, Tick};
 use store::evict::Policy;
 use transactions::message::{Failure, Regroup, Step, encode};
 
 use super::ExecutionContext;
+use crate::clock::monotonic_clock;
+use crate::sharding::fence::{WATCH_PATIENCE_MS, recently_watched};
 
 /// A flush or a swap reaches the shards at different times, and keys must not move in between. So rounds wait this long, ms.
 const WHOLE_CHANGE_MS: u64 = 3_000;
@@ -35,6 +39,23 @@ impl ExecutionContext<'_> {
             && self.node.refusal_of_role(now).is_none()
     }
 
+    /// Ends a range before the first recently watched key that would move. No slot holds the rounds up for long.
+    fn spare_watches(&mut self, groups: &KeyGroups, range: Range<usize>) -> Range<usize> {
+        let (now, waits_since) =
+            (monotonic_clock(), self.node.participant.round_waits_since.take());
+        let is_overdue = waits_since.is_some_and(|it| now.ms_since(it) >= WATCH_PATIENCE_MS);
+        let (present, next) = (self.keys.grouping(), self.keys.grouping().with(&range, groups));
+        let end = recently_watched(&self.node.front, self.keys, now)
+            .filter(|key| present.slot_of(key) != next.slot_of(key))
+            .map(|key| Slot::of(key).index())
+            .filter(|slot| !is_overdue || *slot > range.start)
+            .fold(range.end, usize::min);
+        if end == range.start {
+            self.node.participant.round_waits_since = waits_since.or(Some(now));
+        }
+        range.start..end
+    }
+
     pub(super) fn regroup(&mut self, regroup: &Regroup) -> Result<Vec<u8>, Failure> {
         if let Regroup::Export(..) = regroup {
             self.node.note_round(self.keys);
@@ -43,9 +64,11 @@ impl ExecutionContext<'_> {
         let routes = sharding.routes();
         match regroup {
             Regroup::Measure(groups) => {
-                let range = self.keys.measure_regroup(groups, routes.shards.len())?;
+                let whole = self.keys.measure_regroup(groups, routes.shards.len())?;
+                let range = whole.clone().map(|range| self.spare_watches(groups, range));
+                let is_unused = self.node.participant.round.is_some_and(|it| it.is_unused);
                 // A proxy of 0.4.0 reads only the range.
-                Ok(encode(&(range, self.node.participant.round.is_some_and(|it| it.is_unused))))
+                Ok(encode(&(&range, is_unused && range == whole)))
             }
             Regroup::Export(groups, range) => {
                 let next = self.keys.grouping().with(range, groups);

@@ -9,8 +9,8 @@ use net::{Address, Token};
 use protocol::Verb;
 use protocol::handshake::Peer;
 use transactions::message::{
-    Command, Failure, Id, NEEDS_TRANSACTION, Numbered, Regroup, Request, Response, Step, Then,
-    encode,
+    Command, Failure, Id, NEEDS_TRANSACTION, Numbered, Regroup, Request, Response, State, Step,
+    Then, encode,
 };
 use transactions::participant::{self, Admission};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
@@ -134,9 +134,11 @@ impl ExecutionContext<'_> {
                 (Response::OK, false)
             }
             Request::End { id, is_committed } if is_master => {
+                let watcher = self.intact_watcher(id);
                 self.keys.begin_command();
                 participant::end(self.keys, id, is_committed);
                 self.keys.end_command();
+                self.settle_watch(id, watcher, is_committed);
                 (Response::OK, false)
             }
             Request::End { id, .. } | Request::Abandon(id) => {
@@ -268,8 +270,10 @@ impl ExecutionContext<'_> {
         self.node.participant.coordinators.insert(id, token);
         self.node.is_full = self.make_room() == Room::None;
         self.tell_news(Current::nobody());
-        let is_unchanged =
-            step.work.watch.as_ref().is_none_or(|(id, keys)| self.is_unchanged(*id, keys));
+        let watcher = step.work.watch.as_ref().map(|(id, keys)| self.watcher_of(*id, keys));
+        let is_unchanged = watcher != Some(None);
+        self.node.participant.watchers.extend(watcher.flatten().map(|token| (id, token)));
+        let watcher = self.intact_watcher(id);
         let mut session =
             self.node.front.clients.take_session(token).expect("looked up by the caller");
         if let Some(user) = self.node.front.acl.user(&step.client.user) {
@@ -296,9 +300,11 @@ impl ExecutionContext<'_> {
             session.peer = address;
         }
         let (written, now) = (self.keys.end_step(id, &mut step.work.locks), monotonic_clock());
-        let is_final = step.then != Then::Continue;
+        let (is_final, commits) =
+            (step.then != Then::Continue, matches!(step.then, Then::Commit { .. }));
         let result = participant::finish(self.keys, step, replies, written, now);
         let op = self.keys.end_command();
+        self.settle_watch(id, watcher, commits && matches!(result.0, Response::Done { .. }));
         if is_final {
             // `appendfsync` holds for the response.
             session.waits_for_op = op;
@@ -311,14 +317,35 @@ impl ExecutionContext<'_> {
         result
     }
 
-    /// Whether a connection has watched all of these keys under this name, and no key has changed.
-    fn is_unchanged(&self, watch: Id, keys: &[Vec<u8>]) -> bool {
-        let found = self.node.participant.watches.iter().find(|(_, id)| **id == watch);
-        found.and_then(|(token, _)| self.node.front.clients.get(*token)).is_some_and(|session| {
+    /// The connection that has watched all of these keys under this name, if no key has changed.
+    fn watcher_of(&self, watch: Id, keys: &[Vec<u8>]) -> Option<Token> {
+        let named = self.node.participant.watches.iter().filter(|(_, id)| **id == watch);
+        let mut sessions = named.filter_map(|(token, _)| self.node.front.clients.get(*token));
+        let found = sessions.find(|session| {
             let watched: HashSet<&[u8]> = session.watched.iter().map(|it| &*it.key).collect();
             keys.iter().all(|key| watched.contains(key.as_slice()))
                 && !has_watch_changed(self.keys, session)
-        })
+        });
+        found.map(|session| session.token)
+    }
+
+    /// The connection whose WATCH guards this part, if that WATCH is intact.
+    fn intact_watcher(&self, part: Id) -> Option<Token> {
+        let watcher = self.node.participant.watchers.get(&part).copied();
+        watcher.filter(|token| !self.keys.interest.is_broken(*token))
+    }
+
+    /// After a part has written or ended. Its own writes and their undoing leave the WATCH intact, because the next attempt
+    /// checks the same WATCH. A commit uses the WATCH up, so that no move waits for its EXEC.
+    fn settle_watch(&mut self, part: Id, watcher: Option<Token>, is_committed: bool) {
+        match watcher {
+            Some(token) if is_committed => self.keys.interest.spoil(token),
+            Some(token) => self.keys.interest.mend(token),
+            None => {}
+        }
+        if self.keys.transactions.table.state(part) != State::Open {
+            self.node.participant.watchers.remove(&part);
+        }
     }
 
     fn run_command(

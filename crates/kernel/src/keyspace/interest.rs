@@ -86,9 +86,14 @@ impl Interest {
         self.broken.contains(&client)
     }
 
-    /// The client watches nothing any more.
+    /// Forgets the changes that the client has missed.
     pub(crate) fn mend(&mut self, client: Token) {
         self.broken.remove(&client);
+    }
+
+    /// Fails the next EXEC of the client.
+    pub(crate) fn spoil(&mut self, client: Token) {
+        self.broken.insert(client);
     }
 
     /// `key` was changed.

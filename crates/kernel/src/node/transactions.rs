@@ -79,6 +79,8 @@ pub(crate) struct Participant {
     pub(crate) coordinators: BTreeMap<Id, Token>,
     /// The name of each connection's WATCH.
     pub(crate) watches: HashMap<Token, Id>,
+    /// The connection with the WATCH of each open part.
+    pub(crate) watchers: BTreeMap<Id, Token>,
     pub(crate) held: Vec<HeldResponse>,
     pub(crate) waiting: Vec<WaitingStep>,
     /// The waiting steps try again in the next turn, after the commands that have waited.
@@ -89,6 +91,8 @@ pub(crate) struct Participant {
     pub(crate) stepped_at: Option<Tick>,
     pub(crate) round: Option<RegroupRound>,
     pub(crate) round_clients: ClientWatch,
+    /// Since when the rounds stand at a slot with a watched key.
+    pub(crate) round_waits_since: Option<Tick>,
     questions: BTreeMap<ShardId, (Vec<Header>, Question<response::Response>)>,
     next_round: Tick,
     next_confirmation: Tick,
@@ -121,6 +125,7 @@ impl Node {
                 }
                 table.state(*id) == State::Open
             });
+            self.participant.watchers.retain(|id, _| table.state(*id) == State::Open);
             if self.may_mark(keys, now) {
                 self.recover_transactions(keys, now);
                 self.publish_deferred(keys, Current::nobody());

@@ -11,13 +11,35 @@
 //!
 //! Reads wait as well: when the other shard has the slots, this one may be the last to hear of it. Messages would miss the subscribers
 //! that are there already.
+//!
+//! A WATCH cannot follow its key, and libraries such as arq take a failed EXEC for a conflict. So keys leave only when their
+//! [recent watches](recently_watched) have ended, and new watches wait meanwhile.
 
-use base::{Grouping, Slot, SlotSet};
+use base::{Grouping, Slot, SlotSet, Tick};
 use catalog::{Args, CommandSpec, Flag, Property};
 
 use super::{Sharding, Subject};
 use crate::client::Session;
+use crate::frontend::Frontend;
+use crate::keyspace::Keyspace;
 use crate::queued::Queued;
+
+/// How long a client may take from WATCH to EXEC before its keys leave all the same, ms. The config servers give a fence 1 s.
+pub(crate) const WATCH_PATIENCE_MS: u64 = 500;
+
+/// The keys of the clients that have begun to watch within [`WATCH_PATIENCE_MS`], and whose EXEC can still succeed.
+pub(crate) fn recently_watched<'f>(
+    front: &'f Frontend,
+    keys: &'f Keyspace,
+    now: Tick,
+) -> impl Iterator<Item = &'f [u8]> {
+    let sessions = keys.interest.has_watched().then(|| front.clients.iter());
+    let recent = sessions.into_iter().flatten().filter(move |session| {
+        session.watched.first().is_some_and(|it| now.ms_since(it.since) < WATCH_PATIENCE_MS)
+            && !keys.interest.is_broken(session.token)
+    });
+    recent.flat_map(|session| &session.watched).map(|watched| &*watched.key)
+}
 
 impl Sharding {
     /// Has commands on these slots wait from now on, as far as they are this shard's, and lets all others run.
@@ -41,6 +63,13 @@ impl Sharding {
         session: &Session,
         grouping: &Grouping,
     ) -> bool {
+        if let Some(closing) = &self.closing
+            && spec.name == "watch"
+            && session.watched.is_empty()
+            && args.iter_from(1).any(|key| closing.contains(grouping.slot_of(key)))
+        {
+            return true;
+        }
         let Some(open) = &self.open else { return false };
         let may_leave = |spec: &CommandSpec, args: &Args<'_>| {
             may_leave(open, spec, args, grouping)

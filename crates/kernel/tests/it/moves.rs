@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use api::{MoveOrder, MoveState, MoveTask};
 use base::routes::{NodeRoute, Routes, ShardRoute};
@@ -397,6 +398,31 @@ fn a_transaction_hears_of_keys_that_change_at_the_other_shard() {
     shards.commit([STAYING, MOVING]);
     assert_eq!(text(&client.receive().unwrap().0), "Null");
     assert_eq!(shards.say(0, "EXISTS foo"), "Integer(0)");
+}
+
+#[test]
+fn a_fence_holds_a_new_watch_and_waits_for_the_exec_of_an_open_watch() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut shards = Shards::start(dir.path());
+    shards.copy();
+    let [mut early, mut late] = [(); 2].map(|()| shards.connect(0));
+    let began = Instant::now();
+    for (line, expect) in [("WATCH bar", "OK"), ("MULTI", "OK"), ("SET bar 1", "QUEUED")] {
+        assert_eq!(text(&call(&mut early, line)), expect);
+    }
+    shards.fence(true);
+    // The first reply may leave before the turn has looked at the order.
+    let stage = [shards.state(0).stage, shards.state(0).stage];
+    late.send(b"WATCH hello\r\n").unwrap();
+    early.send(b"EXEC\r\n").unwrap();
+    shards.hand_over();
+    let was_in_time = began.elapsed() < Duration::from_millis(500);
+    shards.commit([STAYING, MOVING]);
+    let (early, late) = (text(&early.receive().unwrap().0), text(&late.receive().unwrap().0));
+    assert!(late.starts_with("MOVED 866"), "{late}");
+    if was_in_time {
+        assert_eq!((&*stage[1], &*shards.say(1, "GET bar")), ("open", "1"), "{early}");
+    }
 }
 
 #[test]

@@ -144,7 +144,7 @@ impl Clients {
     /// The links on which a client watches keys.
     pub(crate) fn watch_links(&self, token: Token) -> Vec<LinkId> {
         let watch = self.get(token).and_then(|client| client.watch.as_ref());
-        watch.map(|watch| watch.links.clone()).unwrap_or_default()
+        watch.map(|watch| watch.links.keys().copied().collect()).unwrap_or_default()
     }
 
     /// For a request that must be its client's only request in flight: returns whether it may begin now, or else defers it.

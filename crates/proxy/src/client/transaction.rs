@@ -1,6 +1,6 @@
 //! The commands that a client has queued since MULTI, and the keys that it watches.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::Slot;
 use catalog::{CommandSpec, Property};
@@ -42,8 +42,8 @@ pub(crate) struct Queued {
 pub(crate) struct Watch {
     /// The slot of the first key.
     pub(crate) slot: Slot,
-    /// One link for each shard with watched keys.
-    pub(crate) links: Vec<LinkId>,
+    /// One link for each shard with watched keys, and the number of its WATCH requests that were not refused.
+    pub(crate) links: BTreeMap<LinkId, usize>,
     /// A link was lost, which counts as a change of the keys.
     pub(crate) is_broken: bool,
     /// The name by which a coordinator asks the shards about this WATCH.
@@ -51,6 +51,13 @@ pub(crate) struct Watch {
     pub(crate) keys: BTreeSet<Vec<u8>>,
     /// The memory of `keys`, roughly. Beyond `client-query-buffer-limit` the WATCH counts as broken.
     pub(crate) bytes: usize,
+}
+
+impl Watch {
+    pub(crate) fn new(slot: Slot, id: Id) -> Watch {
+        let (links, keys) = (BTreeMap::new(), BTreeSet::new());
+        Watch { slot, links, is_broken: false, id, keys, bytes: 0 }
+    }
 }
 
 /// `PUBLISH` belongs to the shard of its channel, whatever the keys of the transaction are.

@@ -2,8 +2,6 @@
 //!
 //! The shards have forgotten the client's watched and tracked keys. So its EXEC fails, and its cache is invalidated.
 
-use std::collections::BTreeSet;
-
 use base::Slot;
 use catalog::tracking::{Mode, Tracked};
 use net::Token;
@@ -29,8 +27,7 @@ pub(crate) fn restore(relay: &mut Relay, token: Token, saved: SavedClient) -> Op
     client.session.reply_mode = ReplyMode::Off;
     if let Some(slot) = saved.watched_slot {
         let (slot, id) = (Slot::new(slot)?, relay.coordinators.watch_id.advance());
-        let (links, keys) = (Vec::new(), BTreeSet::new());
-        client.watch = Some(Box::new(Watch { slot, links, is_broken: true, id, keys, bytes: 0 }));
+        client.watch = Some(Box::new(Watch { is_broken: true, ..Watch::new(slot, id) }));
     }
     if let Some(transaction) = &saved.transaction {
         restore_transaction(relay, token, transaction)?;

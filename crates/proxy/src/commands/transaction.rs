@@ -10,13 +10,9 @@
 //! - The commands of a transaction have their keys in one slot if `cross-slot-transactions` is `no`.
 //! - The loss of the link that watches keys counts as a change of these keys: EXEC runs nothing, and replies null.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use base::Slot;
 use catalog::{CommandSpec, Flag, Group, Property};
 use net::Token;
-use protocol::Verb;
-use transactions::message;
 use wire::resp::reply::ErrorReply;
 use wire::resp::response::encode_command;
 
@@ -24,8 +20,7 @@ use super::{atomic, denials};
 use crate::client::transaction::{Queued, Transaction, Watch, is_message, write_transaction};
 use crate::coordinator::{is_supported, reads_any_key};
 use crate::link::Purpose;
-use crate::link::queue::{Due, Recipient};
-use crate::pending::gathers::{Answer, PartOptions, Plan};
+use crate::link::queue::Due;
 use crate::relay::Relay;
 use crate::request::{CROSS_SLOT, Request};
 use crate::routing::dispatch::{Dispatch, Keys, may_take_long};
@@ -128,6 +123,8 @@ fn needs_coordinator(relay: &Relay, transaction: &Transaction, watch: Option<&Wa
     is_scattered
         || transaction.needs_coordinator
         || watch.is_some_and(|it| it.links.len() > 1 || transaction.may_spread)
+        // A shard that redirects a queued command ends the WATCH, too.
+        || watch.is_some() && relay.router.is_regrouping
 }
 
 /// The slot of a command that may be part of the transaction.
@@ -203,7 +200,7 @@ pub(super) fn discard(relay: &mut Relay, token: Token, request: &Request<'_>) {
 /// Ends the client's WATCH. All of its requests must be answered.
 pub(super) fn unwatch(relay: &mut Relay, token: Token) {
     let watch = relay.clients.get_mut(token).and_then(|client| client.watch.take());
-    for id in watch.into_iter().flat_map(|watch| watch.links) {
+    for id in watch.into_iter().flat_map(|watch| watch.links.into_keys()) {
         relay.release_link(id);
     }
 }
@@ -247,7 +244,7 @@ fn carry_out(relay: &mut Relay, token: Token, transaction: Transaction) {
     let watch = client.watch.take();
     let (profile, to) = (client.profile, client.begin());
     let Transaction { queue, slot, .. } = transaction;
-    let link = watch.as_ref().and_then(|watch| watch.links.first().copied());
+    let link = watch.as_ref().and_then(|watch| watch.links.keys().next().copied());
     if let Some(id) = link {
         if queue.iter().any(|queued| queued.spec.has(Flag::Readonly)) {
             // The shard does not track reads on this link.
@@ -284,67 +281,18 @@ pub(super) fn watch(
     }
     let Some(client) = relay.clients.get_mut(token) else { return };
     let (profile, to) = (client.profile, client.begin());
-    let mut watch = client.watch.take().unwrap_or_else(|| {
-        let (slot, id) =
-            (relay.router.map.slot_of(request.args.key(1)), relay.coordinators.watch_id.advance());
-        Box::new(Watch {
-            slot,
-            links: Vec::new(),
-            is_broken: false,
-            id,
-            keys: BTreeSet::new(),
-            bytes: 0,
-        })
+    let watch = client.watch.get_or_insert_with(|| {
+        let slot = relay.router.map.slot_of(request.args.key(1));
+        Box::new(Watch::new(slot, relay.coordinators.watch_id.advance()))
     });
-    let mut commands: BTreeMap<usize, Vec<&[u8]>> = BTreeMap::new();
     for key in request.args.iter_from(1) {
-        let Some(place) =
-            relay.router.map.owner(relay.router.map.slot_of(key)).filter(|_| !watch.is_broken)
-        else {
-            watch.is_broken = true;
-            break;
-        };
-        commands.entry(place).or_insert_with(|| vec![request.args.key(0)]).push(key);
-        if watch.keys.insert(key.to_vec()) {
+        if !watch.is_broken && watch.keys.insert(key.to_vec()) {
             watch.bytes += key.len() + size_of::<Vec<u8>>();
-            watch.is_broken |= watch.bytes > relay.env.view.settings.request_bytes_max;
+            watch.is_broken = watch.bytes > relay.env.view.settings.request_bytes_max;
         }
     }
-    let options = PartOptions { only_reads: true, dedicated_to: None, since_ms: relay.env.now_ms };
-    let answer =
-        Answer { to, profile: relay.profiles.share(profile), options, plan: Plan::ErrorOrOk };
-    // The last part is empty, so that the answer also completes without any link.
-    let gather = relay.gathers.insert(answer, commands.len() + 1);
-    for (part, (place, words)) in commands.iter().enumerate() {
-        let shard = relay.router.map.shard(*place).shard;
-        let known = watch.links.iter().copied().find(|id| relay.links[*id].shard == shard);
-        let id = known.unwrap_or_else(|| {
-            relay.open_dedicated(profile, *place, Purpose::Watch { client: token })
-        });
-        let mut request = Vec::new();
-        if known.is_none() {
-            // Without atomic transactions, a second shard means that the slot has moved.
-            watch.is_broken |= !is_atomic && !watch.links.is_empty();
-            watch.links.push(id);
-        }
-        if known.is_none() && is_atomic {
-            Verb::Transaction.encode(&mut request, &[&message::Request::Watch(watch.id).encode(0)]);
-            relay.push(id, Due::own(request.len(), relay.env.now_ms), &request);
-            request.clear();
-        }
-        encode_command(&mut request, words);
-        // If the link is lost, `break_watch` replies instead.
-        let due = Due {
-            to: Recipient::Part { gather, part },
-            only_reads: true,
-            ..Due::own(request.len(), relay.env.now_ms)
-        };
-        relay.push(id, due, &request);
-    }
-    if let Some(client) = relay.clients.get_mut(token) {
-        client.watch = Some(watch);
-    }
-    relay.take_part(gather, commands.len(), b"");
+    let due = Due { to, ..Due::own(request.bytes.len(), relay.env.now_ms) };
+    relay.send_watch(token, profile, due, &Vec::from_iter(request.args.iter_from(0)));
 }
 
 /// The client has selected another database. Its watched keys stay in the former database, and EXEC runs in the new database.

@@ -48,7 +48,7 @@ pub(crate) const UNBLOCK: &[u8] = b"*2\r\n$6\r\nPOLLUX\r\n$7\r\nUNBLOCK\r\n";
 /// Where a node listens for proxies of its host, in its directory.
 const LINK_SOCKET: &str = "link.sock";
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct LinkId(pub(crate) usize);
 
 /// What a link is used for.

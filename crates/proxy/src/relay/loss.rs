@@ -5,7 +5,7 @@
 
 use net::Token;
 use protocol::Verb;
-use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+use wire::resp::reply::ErrorReply;
 
 use super::Relay;
 use crate::link::profile::Key;
@@ -147,30 +147,6 @@ impl Relay {
         }
         self.wake_waiting(id);
         self.release_if_done(id);
-    }
-
-    /// Closes the link on which a client watches keys. That counts as a change of the keys.
-    pub(crate) fn break_watch(&mut self, id: LinkId) {
-        let link = &mut self.links[id];
-        let client = link.purpose.client().and_then(|token| self.clients.get_mut(token));
-        let protocol = client.as_ref().map_or(Protocol::Resp2, |client| client.session.protocol);
-        if let Some(watch) = client.and_then(|client| client.watch.as_mut()) {
-            watch.links.retain(|link| *link != id);
-            watch.is_broken = true;
-        }
-        let dues = link.queue.take_all();
-        self.remove_link(id);
-        for (due, _) in dues {
-            // WATCH and SELECT succeed, and EXEC finds that keys have changed.
-            let mut text = Vec::new();
-            let mut reply = ReplyWriter::new(&mut text, protocol);
-            if matches!(due.to, Recipient::Part { .. }) {
-                reply.null_array()
-            } else {
-                reply.ok()
-            }
-            self.deliver(due.to, &text);
-        }
     }
 
     /// Queues the client's subscriptions for the link's next connection.

@@ -24,6 +24,7 @@ mod replicas;
 mod retry;
 mod scripts;
 pub(crate) mod send;
+mod watch;
 
 use std::mem;
 

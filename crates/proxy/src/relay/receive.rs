@@ -104,7 +104,11 @@ impl Relay {
             }
             return;
         }
-        if refusal.is_some() && matches!(link.purpose, Purpose::Watch { .. } | Purpose::Exec { .. })
+        let is_watch = matches!(link.purpose, Purpose::Watch { .. })
+            && link.queue.next().is_some_and(|due| matches!(due.to, Recipient::Part { .. }));
+        if refusal.is_some()
+            && !is_watch
+            && matches!(link.purpose, Purpose::Watch { .. } | Purpose::Exec { .. })
         {
             return self.break_watch(id);
         }
@@ -120,6 +124,9 @@ impl Relay {
         }
         let (shard, dedicated_to) = (Some(link.shard), link.purpose.client());
         let profile = self.profiles.share(link.profile);
+        if let Some(client) = dedicated_to.filter(|_| is_watch) {
+            self.withdraw_watch(client, id);
+        }
         self.retry_refused(Retry { profile, shard, dedicated_to, due, request }, replies, refusal);
     }
 

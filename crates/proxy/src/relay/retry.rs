@@ -200,8 +200,13 @@ impl Relay {
         let commands = parse_commands(&retry.request);
         let destination = self.router.destination(&commands, retry.shard);
         let Retry { profile, dedicated_to, due, ref request, .. } = retry;
+        let is_watch = commands[0].spec.is_some_and(|spec| spec.name == "watch");
         match destination {
             Destination::Nobody => return Some(retry),
+            _ if let Some(client) = dedicated_to.filter(|_| is_watch) => {
+                let words = Vec::from_iter(commands[0].args().iter_from(0));
+                self.send_watch(client, profile, due, &words);
+            }
             Destination::Shard(place) => match dedicated_to {
                 None => {
                     self.send_to_shard(profile, self.router.place_of_retry(place), due, request);

@@ -118,6 +118,52 @@ pub(crate) fn regroup(number: u64, work: Regroup, then: Then) -> Request {
 }
 
 #[test]
+fn a_watch_outlives_an_undone_attempt_of_its_own_transaction() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let mut client = agent.make_master(1, here, LONG_MS);
+    let [mut watching, mut link] = [(); 2].map(|()| node.proxy());
+    send(&mut watching, &Request::Watch(id(100)));
+    check(&mut watching, &[("POLLUX SERVE default 0 2", "OK"), ("WATCH bar", "OK")]);
+    let mut attempt = |number| {
+        let mut request = step(number, 0, &["SET bar 1"], Then::Continue);
+        let Request::Step(step) = &mut request else { unreachable!() };
+        step.work.watch = Some((id(100), vec![b"bar".to_vec()]));
+        let response = send(&mut link, &request);
+        send(&mut link, &Request::End { id: id(number), is_committed: false });
+        matches!(response, Response::Done { .. })
+    };
+    assert!(attempt(1) && attempt(2));
+    check(&mut client, &[("SET bar 2", "OK")]);
+    assert!(!attempt(3) && !attempt(4));
+}
+
+#[test]
+fn a_round_stops_before_a_watched_key_for_a_while() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let (mut client, mut link) = (agent.make_master(1, here, LONG_MS), node.proxy());
+    agent.order(r#"SETTINGS {"instance":"shop","params":{"keep-together":"q:*"},"users":{}}"#);
+    let mut number = 0;
+    let mut run = |work: Regroup| {
+        number += 1;
+        let response = send(&mut link, &regroup(number, work, Then::Prepare));
+        send(&mut link, &Request::End { id: id(number), is_committed: true });
+        let Response::Done { replies, .. } = response else { return None };
+        decode::<Option<std::ops::Range<usize>>>(&replies[0]).flatten()
+    };
+    let groups = || "q:*".parse().unwrap();
+    run(Regroup::Export(groups(), 0..4983));
+    // The client always has a recent WATCH of a key in the next plain slot, 4983.
+    let mut ranges = Vec::new();
+    until("the rounds go on", || {
+        check(&mut client, &[("UNWATCH", "OK"), ("WATCH q:2", "OK")]);
+        ranges.extend(run(Regroup::Measure(groups())));
+        ranges.contains(&(4983..4983)) && ranges.last() == Some(&(4983..16384))
+    });
+}
+
+#[test]
 fn a_tentative_grouping_redirects_nobody_and_is_undone_even_after_a_restart() {
     let ((dir, node, mut agent), here) = (one_node(), free_endpoint());
     let routes = shards("0-8191", &[at(1, here)], "8192-16383");

@@ -236,6 +236,30 @@ fn a_lost_watch_counts_as_a_change() {
 }
 
 #[test]
+fn an_unanswered_watch_outlives_its_link() {
+    let mut bench = Bench::new(&[]);
+    bench.answers(2, |_| None);
+    let mut client = bench.connect();
+    client.send(&["WATCH a", "MULTI", "EXEC"]);
+    bench.until("the shard has the WATCH", |bench| bench.heard(2).len() == 1);
+    bench.answers(2, |words| Some(if words == "EXEC" { "*0\r\n" } else { "+OK\r\n" }.to_owned()));
+    bench.shards[2].hang_up();
+    bench.expect(&mut client, "+OK\r\n+OK\r\n*0\r\n");
+    assert_eq!(bench.heard(2), ["WATCH a", "WATCH a", "MULTI", "EXEC"]);
+}
+
+#[test]
+fn a_redirected_watch_begins_at_the_new_shard() {
+    let mut bench = Bench::new(&[]);
+    bench.answers(0, |_| Some("-MOVED 3300 127.0.0.1:7001\r\n".to_owned()));
+    bench.answers(1, |words| Some(if words == "EXEC" { "*0\r\n" } else { "+OK\r\n" }.to_owned()));
+    let mut client = bench.connect();
+    client.send(&["WATCH b", "MULTI", "EXEC"]);
+    bench.expect(&mut client, "+OK\r\n+OK\r\n*0\r\n");
+    assert_eq!(bench.heard(1), ["WATCH b", "MULTI", "EXEC"]);
+}
+
+#[test]
 fn nobody_waits_behind_a_client_that_blocks() {
     let mut bench = Bench::new(&[]);
     bench.answers(2, |words| (!words.starts_with("BLPOP")).then(|| "+OK\r\n".to_owned()));
