@@ -33,7 +33,9 @@ impl Plain {
             Value::Zset(it) => {
                 it.iter().map(|(score, name)| (name.to_vec(), vec![score as u8])).collect()
             }
-            Value::List(_) | Value::Stream(_) => unreachable!("no step makes these types"),
+            Value::List(_) | Value::Stream(_) | Value::Typed(_) => {
+                unreachable!("no step makes these types")
+            }
         };
         Plain { kind: entry.kind(), expiry: entry.expiry(), elements }
     }

@@ -544,6 +544,8 @@ pub fn is_about_data(words: &[&[u8]]) -> bool {
         | Group::List
         | Group::Set
         | Group::SortedSet
+        | Group::Json
+        | Group::Search
         | Group::Stream
         | Group::String => true,
         Group::Generic => !matches!(spec.name, "wait" | "waitaof" | "migrate"),

@@ -107,10 +107,21 @@ pub fn may_read_every_key<A: Arguments + ?Sized>(
     spec: &CommandSpec,
     args: &A,
 ) -> bool {
+    may_use_prefix(user, db, spec, args, (b"", KeyFlag::Access))
+}
+
+/// Whether one selector allows both the command and this use of all keys with a prefix (search indexes).
+pub fn may_use_prefix<A: Arguments + ?Sized>(
+    user: &User,
+    db: Option<u16>,
+    spec: &CommandSpec,
+    args: &A,
+    (prefix, flag): (&[u8], KeyFlag),
+) -> bool {
     let mut keys = None;
     user.is_unrestricted()
         || user.selectors().iter().any(|selector| {
-            selector.allows_every_key(KeyUse::READ)
+            selector.allows_every_key(prefix, KeyUse::of(KeyFlags::of(&[flag])))
                 && check_selector(selector, db, spec, args, &mut keys).is_ok()
         })
 }

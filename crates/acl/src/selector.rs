@@ -292,13 +292,18 @@ impl Selector {
             })
     }
 
-    /// Whether there is no key that may not be used so.
-    pub(super) fn allows_every_key(&self, wanted: KeyUse) -> bool {
+    /// Whether one pattern allows this use of every key that begins with `prefix`.
+    pub(super) fn allows_every_key(&self, prefix: &[u8], wanted: KeyUse) -> bool {
+        let covers = |glob: &[u8]| {
+            let is_open = glob.ends_with(b"*") && !glob.ends_with(b"\\*") && !glob.contains(&b'[');
+            glob == b"*"
+                || is_open && !prefix.is_empty() && base::glob::matches(glob, prefix, false)
+        };
         self.all_keys
             || self
                 .keys
                 .iter()
-                .any(|pattern| pattern.allows.covers(wanted) && *pattern.glob == *b"*")
+                .any(|pattern| pattern.allows.covers(wanted) && covers(&pattern.glob))
     }
 
     pub(super) fn allows_all_channels(&self) -> bool {

@@ -30,6 +30,8 @@ pub enum Property {
     KeyByKey,
     /// The reply has no defined order. Redis 4.0 and older sort that reply for scripts.
     Unordered,
+    /// Reads the contents of a search index, and may wait for that index. A proxy asks for [parts](crate::routing::SearchRound).
+    Searches,
     /// Loads or unloads a module.
     ChangesModules,
 }

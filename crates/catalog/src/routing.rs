@@ -104,6 +104,8 @@ fn by_name(name: &str) -> Option<Routing> {
             Routing::AllShards
         }
         "script|show" => Routing::AllShards,
+        // Each shard has all definitions, and indexes its own keys.
+        _ if name.starts_with("ft.") => Routing::AllShards,
         _ if name.starts_with("hotkeys|") => Routing::AllShards,
         "publish" => Routing::OneSlot,
         // Subscribers are wherever their connection is.
@@ -172,6 +174,39 @@ pub const ACROSS_SHARDS: [&[u8]; 2] = [b"ACROSS", b"SHARDS"];
 pub fn slot_of_scan(spec: &CommandSpec, args: &Args<'_>) -> Option<Slot> {
     let is_one = spec.name == "scan" && args.iter_from(2).take(2).eq(ACROSS_SHARDS);
     parse_cursor(args.get(1).filter(|_| is_one)?).and_then(Slot::of_cursor)
+}
+
+/// A proxy searches in rounds. The request of a round is `COMMAND marker count message... arguments...`, and the proxy does not
+/// read the messages. See `docs/design/search.md`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SearchRound {
+    /// Each shard replies with its part, as a string. If a query has scores and no messages, the shard replies with an array
+    /// instead, which holds its counts of words. The proxy then repeats the round with all counts.
+    Part,
+    /// One shard gets all parts, and writes the client's reply.
+    Finish,
+}
+
+/// The parts of a search do not cover each slot exactly once. The proxy begins again.
+pub const PARTS_DO_NOT_FIT: ErrorReply =
+    ErrorReply::new("ERR slots were moving during this query. Repeat the query");
+
+impl SearchRound {
+    /// No index has a name with a zero byte.
+    pub fn marker(self) -> &'static [u8] {
+        match self {
+            SearchRound::Part => b"\0part",
+            SearchRound::Finish => b"\0finish",
+        }
+    }
+
+    /// The round and its messages. The client's arguments follow the messages.
+    pub fn of<'a>(args: &Args<'a>) -> Option<(SearchRound, Vec<&'a [u8]>)> {
+        let mut rounds = [SearchRound::Part, SearchRound::Finish].into_iter();
+        let round = rounds.find(|round| args.get(1) == Some(round.marker()))?;
+        let count = usize::try_from(parse_i64(args.get(2)?)?).ok()?;
+        (count < args.len() - 3).then(|| (round, args.iter_from(3).take(count).collect()))
+    }
 }
 
 /// Low bits of a cursor that clients do not get. The other 53 fit a double, in which JavaScript and Lua keep numbers.
@@ -255,7 +290,7 @@ mod tests {
         let text = include_str!("routing.rs");
         let (_, names) = text.split_once("fn by_name").expect("it is in this file");
         let (names, _) = names.split_once("\n}\n").expect("a function ends");
-        for name in names.split('"').skip(1).step_by(2).filter(|name| !name.ends_with('|')) {
+        for name in names.split('"').skip(1).step_by(2).filter(|name| !name.ends_with(['|', '.'])) {
             assert!(crate::find_full(name.as_bytes()).is_some(), "{name}");
         }
     }

@@ -248,6 +248,8 @@ bit_set! {
         Connection = "connection",
         Transaction = "transaction",
         Scripting = "scripting",
+        Json = "json",
+        Search = "search",
     }
 }
 
@@ -320,9 +322,11 @@ pub enum Group {
     Geo,
     Hash,
     Hyperloglog,
+    Json,
     List,
     Pubsub,
     Scripting,
+    Search,
     Server,
     Set,
     SortedSet,
@@ -341,9 +345,11 @@ impl Group {
             Group::Geo => "geo",
             Group::Hash => "hash",
             Group::Hyperloglog => "hyperloglog",
+            Group::Json => "json",
             Group::List => "list",
             Group::Pubsub => "pubsub",
             Group::Scripting => "scripting",
+            Group::Search => "search",
             Group::Server => "server",
             Group::Set => "set",
             Group::SortedSet => "sorted-set",

@@ -1,13 +1,16 @@
 //! Decodes RDB to values that the store takes.
 
 use base::UnixMs;
-use store::{Body, Hash, List, Set, Stream, Thresholds, UnorderedZset, Zset, in_parts, unfold};
+use json::Document;
+use store::{
+    Body, Hash, List, Set, Stream, Thresholds, Typed, UnorderedZset, Zset, in_parts, unfold,
+};
 use wire::effect::{Effect, End};
 use wire::rdb::load::{ListNode, Value, VolatileField};
 
 /// The value to store, in the encoding that the thresholds ask for. `None` when the file holds what no key
-/// can: a collection without elements, an element twice, or a pending entry of a stream without owner. A stream and a
-/// long string are taken out of `value`.
+/// can: a collection without elements, an element twice, a pending entry of a stream without owner, or text that
+/// is no JSON. A stream and a long string are taken out of `value`.
 pub fn body<'v>(value: &'v mut Value, limits: &Thresholds) -> Option<Body<'v>> {
     let body = match value {
         Value::String(bytes) => Body::from_vec(bytes),
@@ -29,9 +32,10 @@ pub fn body<'v>(value: &'v mut Value, limits: &Thresholds) -> Option<Body<'v>> {
             };
             Body::Stream(Stream::load(*parts)?)
         }
+        Value::Json(text) => Body::Typed(Typed::Json(Document::parse(text).ok()?)),
     };
     let is_empty = match &body {
-        Body::Int(_) | Body::Inline(_) | Body::Large(_) | Body::Stream(_) => false,
+        Body::Int(_) | Body::Inline(_) | Body::Large(_) | Body::Stream(_) | Body::Typed(_) => false,
         Body::List(list) => list.is_empty(),
         Body::Hash(hash) => hash.is_empty(),
         Body::Set(set) => set.is_empty(),
@@ -138,6 +142,7 @@ pub fn to_shard(value: &mut Value, lead_ms: i64) {
         | Value::SetListpack(_)
         | Value::Hash(_)
         | Value::HashListpack(_)
+        | Value::Json(_)
         | Value::Zset(_)
         | Value::ZsetListpack(_) => {}
     }

@@ -1,7 +1,7 @@
 //! Encodes values of the store as RDB. Times in RDB are those of the system's clock.
 
 use base::{Times, UnixMs};
-use store::{Hash, Stream, StringRef, Value, list, set};
+use store::{Hash, Stream, StringRef, Typed, Value, list, set};
 use wire::listpack::{Listpack, TextBuffer};
 use wire::rdb::save::{Head, ListNode, Totals, Usage, Writer};
 
@@ -53,6 +53,10 @@ pub(super) fn put(writer: &mut Writer, head: &Head<'_>, value: Value<'_>, times:
             }
         },
         Value::Stream(stream) => put_stream(writer, head, stream, times),
+        Value::Typed(Typed::Json(document)) => {
+            writer.begin_json(head);
+            writer.json_text(&document.text());
+        }
     }
 }
 

@@ -132,6 +132,9 @@ impl Encoder {
         for (_, code) in store.libraries().iter() {
             trunk.function(code);
         }
+        for (db, name, index) in store.indexes() {
+            trunk.aux(aux::INDEX, &crate::indexes::encode(db, name, &index.bytes));
+        }
         let count = |count: usize| count as u64;
         let sizes = (0..store.databases())
             .map(|db| store.db(db))
@@ -245,6 +248,13 @@ impl Encoder {
                 self.push_trunk(content, left_bytes());
                 return;
             }
+            Value::Typed(typed @ store::Typed::Json(document)) if typed.is_large() => {
+                self.trunk.begin_json(&head);
+                self.step_bytes += PIECE_BYTES;
+                let head = self.trunk.take_records();
+                self.push_trunk(Content::Json(head, document.clone()), left_bytes());
+                return;
+            }
             value => encode::put(&mut self.trunk, &head, value, self.times),
         }
         self.step_bytes += self.trunk.pending_bytes() - before;
@@ -280,7 +290,9 @@ impl Encoder {
             Value::Set(set) => body.begin_set(&head, set.len()),
             Value::Zset(zset) => body.begin_zset(&head, zset.len()),
             Value::String(string) => body.begin_string(&head, string.len()),
-            Value::List(_) | Value::Stream(_) => unreachable!("their nodes are shared"),
+            Value::List(_) | Value::Stream(_) | Value::Typed(_) => {
+                unreachable!("their nodes are shared")
+            }
         }
         let mut strand = Strand { body, number: 0, counted: 0, deadlines };
         if matches!(value, Value::String(_)) {

@@ -23,6 +23,7 @@ pub mod encode;
 mod encoder;
 mod facts;
 mod file;
+mod indexes;
 mod load;
 mod piece;
 mod reload;
@@ -31,6 +32,7 @@ mod weave;
 
 pub use facts::Facts;
 pub use file::{FileError, FileWriter, UNSYNCED_BYTES_MAX};
+pub use indexes::index_of;
 pub use load::{FileLoader, LoadError, Loaded};
 pub use piece::Piece;
 pub use reload::{ReloadError, reload};
@@ -53,6 +55,8 @@ mod aux {
     pub(super) const SLOTS: &str = "pollux-slots";
     /// The key groups at this position, if there are any.
     pub(super) const GROUPING: &str = "pollux-keep-together";
+    /// The definition of one search index.
+    pub(super) const INDEX: &str = "pollux-index";
     /// A part of the stamps of a shard of a global instance. Only a node reads them.
     pub(super) const STAMPS: &str = "pollux-stamps";
     /// One record of an unfinished transaction over several shards. Only a node reads these records.

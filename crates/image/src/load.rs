@@ -320,7 +320,13 @@ impl FileLoader {
                         .apply(0, &Effect::SetGrouping { text: &value })
                         .map_err(LoadError::Grouping)?;
                 }
-                Notice::Aux { name, value } => self.aux(&name, &value),
+                Notice::Aux { name, value } => match crate::index_of(&name, &value) {
+                    Some((db, effect)) => {
+                        let missing = LoadError::NoSuchDatabase { db, offset: self.bytes_read };
+                        store.apply(db, &effect).map_err(|_| missing)?;
+                    }
+                    None => self.aux(&name, &value),
+                },
                 // A key of a database that does not exist is an error later.
                 Notice::Sizes { db, .. } if db >= store.databases() => {}
                 Notice::Sizes { db, keys } => {

@@ -151,6 +151,8 @@ pub struct Keyspace {
     pub(crate) default_window: Window,
     /// Every node of the instance can read [`Effect::StreamProducers`].
     pub(crate) keeps_producers: bool,
+    /// Every process of the instance can read JSON documents.
+    pub(crate) takes_json: bool,
     /// Of the running command.
     removed: removed::Removed,
 }
@@ -201,6 +203,7 @@ impl Keyspace {
             reservation: None,
             default_window: Window::default(),
             keeps_producers: true,
+            takes_json: true,
             removed: removed::Removed::default(),
         }
     }
@@ -215,6 +218,7 @@ impl Keyspace {
         self.transactions.is_atomic = settings.has_atomic_transactions;
         // An instance gets this parameter only when all processes have its capability.
         self.keeps_producers = !is_member || settings.redis_version.is_some();
+        self.takes_json = !is_member || settings.is_json_enabled;
     }
 
     /// Whether an effect that builds a value from outside may enter the log.

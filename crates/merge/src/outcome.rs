@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use base::UnixMs;
 use store::{Entry, Kind, Value};
+use wire::data_type::DataType;
 use wire::effect::{Effect, End, Expiry};
 use wire::listpack::TextBuffer;
 use wire::stream::StreamId;
@@ -160,6 +161,10 @@ impl Target<'_> {
                 }
                 None => {}
             },
+            Kind::Json => {
+                let edit = &json::Edit::of_whole(value);
+                self.apply(&Effect::Typed { key, kind: DataType::Json, edit });
+            }
             Kind::List => unreachable!("the elements of a list have no names"),
         }
     }
@@ -176,7 +181,7 @@ impl Target<'_> {
             }
         }
         self.apply(&match kind {
-            Kind::String | Kind::List => Effect::Delete { key },
+            Kind::String | Kind::List | Kind::Json => Effect::Delete { key },
             Kind::Hash => Effect::HashDelete { key, fields: names },
             Kind::Set => Effect::SetRemove { key, members: names },
             Kind::Zset => Effect::ZsetRemove { key, members: names },

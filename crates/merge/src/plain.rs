@@ -1,8 +1,9 @@
 //! The values of a store, seen as the maps from names to values that [changes](crate::change) speak of.
 
 use base::UnixMs;
+use json::Packed;
 use store::stream::Group;
-use store::{Entry, Kind, Stream, Value};
+use store::{Entry, Kind, Stream, Typed, Value};
 use wire::listpack::TextBuffer;
 use wire::stream::{StreamId, node};
 
@@ -19,7 +20,7 @@ const GROUP_PREFIX: &[u8] = &[0; StreamId::BYTES + 1];
 pub(crate) fn contains(stored: Option<Value<'_>>, Element { kind, name }: &Element<'_>) -> bool {
     match stored.filter(|stored| stored.kind() == *kind) {
         None | Some(Value::List(_)) => false,
-        Some(Value::String(_)) => true,
+        Some(Value::String(_) | Value::Typed(_)) => true,
         Some(Value::Hash(hash)) => hash.contains(name),
         Some(Value::Set(set)) => set.contains(name),
         Some(Value::Zset(zset)) => zset.score(name).is_some(),
@@ -35,6 +36,7 @@ pub(crate) fn get(stored: Option<Value<'_>>, element: &Element<'_>) -> Option<Ve
     match stored.filter(|stored| stored.kind() == element.kind)? {
         Value::List(_) => None,
         Value::String(string) => Some(string.text(&mut itoa::Buffer::new()).to_vec()),
+        Value::Typed(Typed::Json(document)) => Some(Packed::of(document.root()).into_bytes()),
         Value::Hash(hash) => hash.get(name).map(|value| value.to_vec()),
         Value::Set(set) => set.contains(name).then(Vec::new),
         Value::Zset(zset) => zset.score(name).map(|score| score.to_le_bytes().to_vec()),
@@ -48,7 +50,7 @@ pub(crate) fn get(stored: Option<Value<'_>>, element: &Element<'_>) -> Option<Ve
 /// The names of all elements that have one.
 pub(crate) fn names(stored: Value<'_>) -> Vec<Vec<u8>> {
     match stored {
-        Value::String(_) | Value::List(_) => Vec::new(),
+        Value::String(_) | Value::List(_) | Value::Typed(_) => Vec::new(),
         Value::Hash(hash) => hash.iter().map(|(field, _)| field.to_vec()).collect(),
         Value::Set(set) => set.iter().map(|member| member.to_vec()).collect(),
         Value::Zset(zset) => zset.iter().map(|(_, member)| member.to_vec()).collect(),
@@ -69,7 +71,7 @@ pub(crate) fn field_deadline(stored: Option<Value<'_>>, field: &[u8]) -> Option<
 pub(crate) fn is_name(Element { kind, name }: &Element<'_>) -> bool {
     match kind {
         Kind::List => false,
-        Kind::String => name.is_empty(),
+        Kind::String | Kind::Json => name.is_empty(),
         Kind::Hash | Kind::Set | Kind::Zset => true,
         Kind::Stream => {
             name.is_empty()
@@ -84,6 +86,7 @@ pub(crate) fn is_value(element: &Element<'_>, value: &[u8]) -> bool {
         && match element.kind {
             Kind::String | Kind::Hash | Kind::List => true,
             Kind::Zset => score_of(value).is_some(),
+            Kind::Json => Packed::read(value).is_some(),
             Kind::Stream if !element.name.is_empty() => {
                 id_of(&element.name).is_some() && pairs_of(value).is_some()
             }

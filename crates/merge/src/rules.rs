@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use store::{Kind, List, Value};
+use json::{Changes, Packed};
+use store::{Kind, List, Typed, Value};
 use wire::effect::{Aspect, Effect, End, Expiry, Scope};
 use wire::listpack::{Listpack, TextBuffer};
 use wire::stream::{Node, StreamId};
@@ -11,7 +12,7 @@ use crate::change::{Bytes, Element, TEXT};
 use crate::key::{Cause, Draft};
 use crate::plain;
 
-/// What APPEND, SETRANGE and LINSERT may send of a value that is there already (bytes).
+/// What APPEND, SETRANGE, LINSERT and a JSON edit may send of a value that is there already (bytes).
 pub const RESENT_BYTES_MAX: usize = 4 << 20;
 
 /// What a global instance does with an effect.
@@ -121,6 +122,7 @@ pub(crate) fn translate<'a>(
         Effect::ListPush { end, ref values, .. } => {
             draft.push(end, values.iter().copied().map(Bytes::Borrowed).collect());
         }
+        Effect::Typed { edit, .. } => edit_document(draft, edit)?,
         _ => match draft.stored {
             Some(Value::List(list)) => translate_list(effect, list, draft)?,
             _ => translate_stream(effect, draft),
@@ -145,6 +147,25 @@ fn overwrite(draft: &mut Draft<'_, '_>, offset: Option<u64>, value: &[u8]) -> Re
     text.resize(old_len.max(start + value.len()), 0);
     text[start..][..value.len()].copy_from_slice(value);
     draft.put(TEXT.clone(), text, false);
+    Ok(())
+}
+
+/// Other regions get the whole result, and the latest document wins.
+fn edit_document<'a>(draft: &mut Draft<'_, 'a>, edit: &'a [u8]) -> Result<(), Refusal> {
+    const FITS: &str = "the edit fits the value";
+    let packed: Bytes<'a> = match (Changes::of(edit).expect(FITS).whole(), draft.stored) {
+        (Some(whole), _) => whole.into(),
+        (None, Some(Value::Typed(Typed::Json(document)))) => {
+            if document.root().packed_bytes() > RESENT_BYTES_MAX {
+                return Err(Refusal::TooLarge);
+            }
+            let mut edited = document.clone();
+            edited.apply(edit, &mut Vec::new()).expect(FITS);
+            Packed::of(edited.root()).into_bytes().into()
+        }
+        (None, _) => unreachable!("{FITS}"),
+    };
+    draft.put(Element::new(Kind::Json, &[]), packed, false);
     Ok(())
 }
 

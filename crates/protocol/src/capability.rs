@@ -104,6 +104,10 @@ capabilities! {
     NewerArchive = "newer-archive", [];
     /// The Raft command that begins a further move into a shard, and masters that take several moves at once.
     ParallelMoves = "parallel-moves", [Agent, Node];
+    /// The parameter `enable-json`, and JSON documents in the log and in images.
+    Json = "json", [Agent, Node, Proxy];
+    /// The parameters `enable-search` and `search-timeout`, and definitions of indexes in the log.
+    Search = "search", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -23,6 +23,7 @@ use crate::apply::ApplyError;
 use crate::defrag::{Cursor, Mover, Tables, Unfinished};
 use crate::dict::{Entry, Item, Table, hash_of_number, position_of};
 use crate::environment::Environment;
+use crate::indexes::Indexes;
 use crate::load::{Batch, Seat};
 use crate::slots::{Place, Slots};
 use crate::snapshot::StrandId;
@@ -42,6 +43,7 @@ pub struct Db {
     slots: Slots,
     volatile: Table<Id>,
     volatile_hashes: Table<Id>,
+    pub(crate) indexes: Indexes,
     /// Number of this database when the running snapshot began.
     pub(crate) image: u16,
 }
@@ -114,6 +116,11 @@ impl Db {
     /// Hashes that have a field with a deadline.
     pub fn volatile_hashes_len(&self) -> usize {
         self.volatile_hashes.len()
+    }
+
+    /// The definitions of its search indexes.
+    pub fn indexes(&self) -> &Indexes {
+        &self.indexes
     }
 
     /// Keys in one slot.
@@ -550,6 +557,8 @@ impl Db {
     /// Removes everything and returns how many keys there were.
     pub(crate) fn flush(&mut self, env: &mut Environment) -> usize {
         let keys = self.len();
+        let noted = self.indexes.values().map(|index| index.changed().len()).sum();
+        env.graveyard.discard(std::mem::take(&mut self.indexes), noted);
         let slots = self.slots.take();
         let volatile =
             (std::mem::take(&mut self.volatile), std::mem::take(&mut self.volatile_hashes));

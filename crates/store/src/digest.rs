@@ -11,6 +11,7 @@ use std::hash::{BuildHasher, Hasher};
 
 use base::UnixMs;
 use foldhash::quality::FixedState;
+use json::Json;
 use wire::hyperloglog;
 use wire::listpack::{Element, TextBuffer};
 use wire::stream::node::Entry as StreamEntry;
@@ -20,6 +21,7 @@ use crate::db::Db;
 use crate::dict::Entry;
 use crate::store::Store;
 use crate::stream::{Group, Producers, Stream};
+use crate::typed::Typed;
 use crate::value::{Kind, Value};
 
 pub use slots::{Adding, Differences, SlotDigests};
@@ -101,6 +103,7 @@ fn of_value_with(value: Value<'_>, times: Times) -> u64 {
             .map(|(score, member)| of_scored(score, text(member)))
             .fold(0, u64::wrapping_add),
         Value::Stream(stream) => of_stream(stream, times),
+        Value::Typed(Typed::Json(document)) => of_string(&document.text()),
     }
 }
 
@@ -113,9 +116,22 @@ pub fn of_foreign(value: Value<'_>) -> u64 {
             stream.groups().fold(entries, |digest, (name, _)| mix(&[&digest.to_le_bytes(), name]))
         }
         Value::String(string) => of_foreign_string(string.text(&mut itoa::Buffer::new())),
+        Value::Typed(Typed::Json(document)) => of_foreign_json(document.root()),
         value => of_value_with(value, Times::Ignored),
     };
     mix(&[value.kind().name().as_bytes(), &digest.to_le_bytes()])
+}
+
+/// The order of members does not count: Redis changes that order when it removes a member.
+fn of_foreign_json(value: Json<'_>) -> u64 {
+    let part = |before: &[u8], value| mix(&[before, &of_foreign_json(value).to_le_bytes()]);
+    match value {
+        Json::Array(array) => array.iter().fold(1, |sum: u64, it| part(&sum.to_le_bytes(), it)),
+        Json::Object(object) => {
+            object.iter().map(|(name, it)| part(name, it)).fold(0, u64::wrapping_add)
+        }
+        scalar => mix(&[&scalar.text()]),
+    }
 }
 
 /// Equal HyperLogLogs may have different bytes: they cache their count, and have two encodings.

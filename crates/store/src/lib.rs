@@ -1,7 +1,7 @@
 //! The data: typed values, the keyspace that holds them, and the one function that changes them.
 //!
 //! ```text
-//!   Store -> Db (up to 256) -> 16,384 slots -> Table<Entry> -> String | List | Hash | Set | Zset | Stream
+//!   Store -> Db (up to 256) -> 16,384 slots -> Table<Entry> -> String | List | Hash | Set | Zset | Stream | Typed
 //! ```
 //!
 //! Invariants
@@ -19,6 +19,7 @@ pub mod evict;
 pub mod expire;
 mod graveyard;
 pub mod hash;
+pub mod indexes;
 pub mod libraries;
 pub mod list;
 pub mod load;
@@ -32,6 +33,7 @@ pub mod snapshot;
 mod store;
 pub mod stream;
 mod thresholds;
+mod typed;
 mod undo;
 mod unfold;
 pub mod value;
@@ -54,6 +56,7 @@ pub use snapshot::{
 pub use store::{DATABASES_DEFAULT, Store};
 pub use stream::Stream;
 pub use thresholds::Thresholds;
+pub use typed::Typed;
 pub use undo::undo;
 pub use unfold::{in_parts, unfold};
 pub use value::{Body, Kind, StringRef, Value};

@@ -50,6 +50,10 @@ impl Batch {
         self.entries.push(entry);
     }
 
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.entries.iter().map(Entry::key)
+    }
+
     pub(crate) fn into_parts(self) -> (Vec<Seat>, Vec<Entry>) {
         (self.seats, self.entries)
     }

@@ -13,6 +13,7 @@ use crate::db::Db;
 use crate::dict::Entry;
 use crate::environment::Environment;
 use crate::graveyard::Graveyard;
+use crate::indexes::note_key;
 use crate::libraries::Libraries;
 use crate::load::Batch;
 use crate::memory::heap;
@@ -35,6 +36,8 @@ pub struct Store {
     pub(crate) dbs: Vec<Db>,
     pub(crate) env: Environment,
     pub(crate) libraries: Libraries,
+    /// See [`Store::indexes_version`].
+    pub(crate) indexes_version: u64,
     /// Each database has a copy.
     grouping: Grouping,
     /// Group of slots whose tables [`Store::step`] looks at next.
@@ -57,8 +60,14 @@ impl Store {
             offered: None,
         };
         let libraries = Libraries::default();
-        let mut store =
-            Store { dbs: Vec::new(), env, libraries, grouping: Grouping::NONE, step_group: 0 };
+        let mut store = Store {
+            dbs: Vec::new(),
+            env,
+            libraries,
+            indexes_version: 0,
+            grouping: Grouping::NONE,
+            step_group: 0,
+        };
         store.dbs.resize_with(usize::from(databases), Db::default);
         store
     }
@@ -102,7 +111,7 @@ impl Store {
         Ok(())
     }
 
-    /// Removes all keys, libraries and key groups, so that an image can be loaded.
+    /// Removes all keys, indexes, libraries and key groups, so that an image can be loaded.
     pub fn clear(&mut self) {
         for effect in [Effect::FlushAll, Effect::FunctionFlush, Effect::SetGrouping { text: b"" }] {
             self.apply(0, &effect).expect("these effects fit all data");
@@ -206,6 +215,7 @@ impl Store {
         body: Body<'_>,
         clock: Option<u32>,
     ) {
+        note_key(self, db, key);
         let mut entry = Entry::new(key, expiry, body);
         entry.set_clock(clock.unwrap_or_else(|| self.env.access.fresh()));
         self.dbs[usize::from(db)].insert(&mut self.env, entry);
@@ -213,6 +223,9 @@ impl Store {
 
     /// As [`load`](Self::load), many keys whose entries are made already. Panics when there is no such database.
     pub fn load_batch(&mut self, db: u16, batch: Batch) {
+        if self.has_indexes() {
+            batch.keys().for_each(|key| note_key(self, db, key));
+        }
         self.dbs[usize::from(db)].insert_batch(&mut self.env, batch);
     }
 

@@ -31,6 +31,18 @@ pub fn undo(store: &Store, db: u16, effect: &Effect<'_>, emit: &mut dyn FnMut(u1
             for entry in store.db(db).iter() {
                 unfold(entry.key(), entry.value(), entry.expiry(), |effect| emit(db, effect));
             }
+            for (name, index) in store.db(db).indexes() {
+                emit(db, Effect::IndexSet { name, definition: &index.bytes });
+            }
+        }
+        Effect::IndexSet { name, .. } | Effect::IndexDelete { name } => {
+            emit(
+                db,
+                match store.db(db).indexes().get(name) {
+                    Some(index) => Effect::IndexSet { name, definition: &index.bytes },
+                    None => Effect::IndexDelete { name },
+                },
+            );
         }
         Effect::FlushAll => {
             (0..store.databases()).for_each(|db| undo(store, db, &Effect::FlushDb, emit));
@@ -93,6 +105,9 @@ fn undo_in_place(
         (Effect::ZsetRemove { members, .. }, Value::Zset(zset)) => {
             let members = members.iter().filter_map(|member| Some((zset.score(member)?, *member)));
             unless_empty(members, |members| emit(Effect::ZsetAdd { key, members }));
+        }
+        (&Effect::Typed { kind, edit, .. }, Value::Typed(typed)) => {
+            typed.undo(edit)?.iter().for_each(|edit| emit(Effect::Typed { key, kind, edit }));
         }
         (_, Value::Hash(hash)) => undo_hash(key, hash, effect, emit)?,
         (_, Value::List(list)) => undo_list(key, list, effect, emit)?,

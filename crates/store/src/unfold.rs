@@ -24,7 +24,7 @@ impl Texts {
     }
 }
 
-/// Hands over the effects, of bounded size, that store `value` under a key that is not there.
+/// Hands over the effects, of bounded size, that store `value` under a key that is not there. A JSON document is one effect.
 pub fn unfold(
     key: &[u8],
     value: Value<'_>,
@@ -70,6 +70,9 @@ pub fn unfold(
             },
         ),
         Value::Stream(stream) => unfold_stream(key, stream, &mut apply),
+        Value::Typed(typed) => {
+            apply(Effect::Typed { key, kind: typed.data_type(), edit: &typed.to_edit() });
+        }
     }
     if let Some(at) = expiry {
         apply(Effect::ExpireAt { key, at });

@@ -1,10 +1,11 @@
 //! The value of a key: borrowed for reading ([`Value`]), owned for storing ([`Body`]).
 
 use base::buffer::{Buffer, SHARED_BYTES_MIN, Shared};
+use wire::data_type::DataType;
 use wire::thin::ThinBytes;
 
 use crate::graveyard::{FREE_BYTES_MAX, FREE_EFFORT_MAX};
-use crate::{Hash, List, Set, Stream, Zset};
+use crate::{Hash, List, Set, Stream, Typed, Zset};
 
 /// Bytes up to which a string stands inside its entry. Longer ones have their own allocation, so that
 /// giving a key an expiry never copies more than this.
@@ -20,6 +21,7 @@ pub enum Value<'a> {
     Set(&'a Set),
     Zset(&'a Zset),
     Stream(&'a Stream),
+    Typed(&'a Typed),
 }
 
 /// A string: integers in canonical form are kept as numbers.
@@ -43,6 +45,15 @@ pub enum Kind {
     Set,
     Zset,
     Stream,
+    Json,
+}
+
+impl From<DataType> for Kind {
+    fn from(data_type: DataType) -> Kind {
+        match data_type {
+            DataType::Json => Kind::Json,
+        }
+    }
 }
 
 impl Kind {
@@ -55,6 +66,7 @@ impl Kind {
             Kind::Set => "set",
             Kind::Zset => "zset",
             Kind::Stream => "stream",
+            Kind::Json => DataType::Json.name(),
         }
     }
 }
@@ -112,6 +124,7 @@ impl Value<'_> {
             Value::Set(_) => Kind::Set,
             Value::Zset(_) => Kind::Zset,
             Value::Stream(_) => Kind::Stream,
+            Value::Typed(typed) => typed.kind(),
         }
     }
 
@@ -124,6 +137,7 @@ impl Value<'_> {
             Value::Set(set) => set.encoding(),
             Value::Zset(zset) => zset.encoding(),
             Value::Stream(_) => "stream",
+            Value::Typed(_) => "raw",
         }
     }
 
@@ -137,6 +151,7 @@ impl Value<'_> {
             Value::Set(set) => Body::Set(set.clone()),
             Value::Zset(zset) => Body::Zset(zset.clone()),
             Value::Stream(stream) => Body::Stream(stream.clone()),
+            Value::Typed(typed) => Body::Typed(typed.clone()),
         }
     }
 }
@@ -154,6 +169,7 @@ pub enum Body<'a> {
     Set(Set),
     Zset(Zset),
     Stream(Stream),
+    Typed(Typed),
 }
 
 impl<'a> Body<'a> {
@@ -186,6 +202,7 @@ impl<'a> Body<'a> {
             Body::Set(set) => Value::Set(set),
             Body::Zset(zset) => Value::Zset(zset),
             Body::Stream(stream) => Value::Stream(stream),
+            Body::Typed(typed) => Value::Typed(typed),
         }
     }
 
@@ -210,6 +227,7 @@ impl<'a> Body<'a> {
             Body::Set(set) => Body::Set(set),
             Body::Zset(zset) => Body::Zset(zset),
             Body::Stream(stream) => Body::Stream(stream),
+            Body::Typed(typed) => Body::Typed(typed),
         }
     }
 
@@ -220,9 +238,12 @@ impl<'a> Body<'a> {
             Body::Hash(hash) => hash.storage(),
             Body::Set(set) => set.storage(),
             Body::Zset(zset) => zset.storage(),
-            Body::Int(_) | Body::Inline(_) | Body::Large(_) | Body::List(_) | Body::Stream(_) => {
-                None
-            }
+            Body::Int(_)
+            | Body::Inline(_)
+            | Body::Large(_)
+            | Body::List(_)
+            | Body::Stream(_)
+            | Body::Typed(_) => None,
         }
     }
 
@@ -236,6 +257,7 @@ impl<'a> Body<'a> {
             Body::Set(set) => set.memory_bytes(samples),
             Body::Zset(zset) => zset.memory_bytes(samples),
             Body::Stream(stream) => stream.memory_bytes(samples),
+            Body::Typed(typed) => typed.memory_bytes(),
         }
     }
 
@@ -247,6 +269,7 @@ impl<'a> Body<'a> {
             Body::Set(_) => Kind::Set,
             Body::Zset(_) => Kind::Zset,
             Body::Stream(_) => Kind::Stream,
+            Body::Typed(typed) => typed.kind(),
         }
     }
 
@@ -260,6 +283,7 @@ impl<'a> Body<'a> {
             Body::Set(set) => set.free_effort() > FREE_EFFORT_MAX,
             Body::Zset(zset) => zset.free_effort() > FREE_EFFORT_MAX,
             Body::Stream(stream) => stream.free_effort() > FREE_EFFORT_MAX,
+            Body::Typed(typed) => typed.free_effort() > FREE_EFFORT_MAX,
         }
     }
 }

@@ -22,6 +22,7 @@ pub use key::{Aspect, Scope, only_key};
 pub use shift::{shifted, with_later_deadlines};
 pub use stream::{Claim, ProducersChange};
 
+use crate::data_type::DataType;
 use crate::stream::StreamId;
 use crate::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_u64};
 
@@ -94,6 +95,15 @@ pub enum Effect<'a> {
         name: &'a [u8],
     },
     FunctionFlush,
+    // search indexes, which belong to the database and end with its flush
+    /// Replaces the index or alias of that name. The definition is a list of [`words`](crate::varint::words).
+    IndexSet {
+        name: &'a [u8],
+        definition: &'a [u8],
+    },
+    IndexDelete {
+        name: &'a [u8],
+    },
     // digests, by which the nodes of a shard are compared; they change nothing
     /// Digests are to be taken of the data as it is here, that is behind op `at`, the one before this.
     DigestBegin {
@@ -319,6 +329,12 @@ pub enum Effect<'a> {
         key: &'a [u8],
         change: ProducersChange<'a>,
     },
+    /// Creates or changes a value of a type that Redis has as a module. The crate of that type reads the edit.
+    Typed {
+        key: &'a [u8],
+        kind: DataType,
+        edit: &'a [u8],
+    },
 }
 
 /// Bytes that are not an effect.
@@ -373,6 +389,15 @@ impl<'a> Effect<'a> {
             }
             Effect::FunctionDelete { name } => tagged(out, tag::FUNCTION_DELETE, name),
             Effect::FunctionFlush => out.push(tag::FUNCTION_FLUSH),
+            Effect::IndexSet { name, definition } => {
+                tagged(out, tag::INDEX_SET, name);
+                put_bytes(out, definition);
+            }
+            Effect::IndexDelete { name } => tagged(out, tag::INDEX_DELETE, name),
+            Effect::Typed { key, kind: DataType::Json, edit } => {
+                tagged(out, tag::JSON, key);
+                put_bytes(out, edit);
+            }
             Effect::DigestBegin { at, order } => {
                 out.push(tag::DIGEST_BEGIN);
                 put_u64(out, *at);
@@ -551,6 +576,11 @@ fn decode_body<'a>(tag: u8, input: &mut &'a [u8]) -> Result<Effect<'a>, EffectEr
         tag::FUNCTION_LOAD => Effect::FunctionLoad { name: input.bytes()?, code: input.bytes()? },
         tag::FUNCTION_DELETE => Effect::FunctionDelete { name: input.bytes()? },
         tag::FUNCTION_FLUSH => Effect::FunctionFlush,
+        tag::INDEX_SET => Effect::IndexSet { name: input.bytes()?, definition: input.bytes()? },
+        tag::INDEX_DELETE => Effect::IndexDelete { name: input.bytes()? },
+        tag::JSON => {
+            Effect::Typed { key: input.bytes()?, kind: DataType::Json, edit: input.bytes()? }
+        }
         tag::DIGEST_BEGIN => Effect::DigestBegin { at: input.number()?, order: input.number()? },
         tag::DIGEST_END => Effect::DigestEnd { at: input.number()?, digests: input.bytes()? },
         tag::OWNS => Effect::Owns { version: input.number()?, slots: input.bytes()? },
@@ -688,91 +718,4 @@ impl<'a> Fields<'_, 'a> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn samples() -> Vec<Effect<'static>> {
-        let (key, value) = (b"key".as_slice(), b"value".as_slice());
-        vec![
-            Effect::Delete { key },
-            Effect::Rename { from: key, to: value },
-            Effect::Copy { from: key, to_db: 15, to: value },
-            Effect::Move { key, to_db: 3 },
-            Effect::ExpireAt { key, at: UnixMs(1_700_000_000_000) },
-            Effect::Persist { key },
-            Effect::SetClock { key, clock: 0xff_ffff },
-            Effect::FlushDb,
-            Effect::FlushAll,
-            Effect::FunctionLoad { name: b"lib", code: b"#!lua name=lib\n" },
-            Effect::FunctionDelete { name: b"lib" },
-            Effect::FunctionFlush,
-            Effect::DigestBegin { at: 1 << 40, order: 3 },
-            Effect::DigestEnd { at: 0, digests: b"digests" },
-            Effect::Owns { version: 1 << 40, slots: b"0-5460,10923" },
-            Effect::Cut { number: 1_700_000_000_000 },
-            Effect::Note { bytes: b"note" },
-            Effect::Transaction { bytes: b"record" },
-            Effect::SetGrouping { text: b"bull:*" },
-            Effect::SwapDb { a: 0, b: 255 },
-            Effect::SetString { key, value, expiry: Expiry::Clear },
-            Effect::SetString { key, value, expiry: Expiry::Keep },
-            Effect::SetString { key, value: b"", expiry: Expiry::At(UnixMs(1)) },
-            Effect::Append { key, value },
-            Effect::SetRange { key, offset: 1 << 40, value },
-            Effect::IncrBy { key, delta: i64::MIN },
-            Effect::ListPush { key, end: End::Head, values: vec![value, b""] },
-            Effect::ListPush { key, end: End::Tail, values: vec![value] },
-            Effect::ListPop { key, end: End::Head, count: 2 },
-            Effect::ListPop { key, end: End::Tail, count: 1 },
-            Effect::ListSet { key, index: 7, value },
-            Effect::ListInsert { key, index: 7, value },
-            Effect::ListTrim { key, start: 1, count: 3 },
-            Effect::ListRemove { key, count: -2, value },
-            Effect::HashSet { key, pairs: vec![b"f", value] },
-            Effect::HashDelete { key, fields: vec![b"f"] },
-            Effect::HashSetAndKeep { key, pairs: vec![b"f", value] },
-            Effect::HashExpire { key, fields: vec![(UnixMs(1), b"f"), (UnixMs(1 << 46), b"")] },
-            Effect::HashPersist { key, fields: vec![b"f"] },
-            Effect::SetAdd { key, members: vec![b"a", b"b"] },
-            Effect::SetRemove { key, members: vec![b"a"] },
-            Effect::ZsetAdd { key, members: vec![(1.5, b"a"), (f64::NEG_INFINITY, b"b")] },
-            Effect::ZsetRemove { key, members: vec![b"a"] },
-        ]
-        .into_iter()
-        .chain(stream::samples())
-        .collect()
-    }
-
-    #[test]
-    fn every_effect_round_trips_and_no_prefix_of_it_decodes() {
-        for effect in samples() {
-            let mut bytes = Vec::new();
-            effect.encode(&mut bytes);
-            assert_eq!(Effect::decode(&bytes).as_ref(), Ok(&effect));
-            for cut in 0..bytes.len() {
-                assert!(Effect::decode(&bytes[..cut]).is_err(), "{effect:?} cut at {cut}");
-            }
-            bytes.push(0);
-            assert_eq!(Effect::decode(&bytes), Err(EffectError::TrailingBytes(1)));
-        }
-    }
-
-    #[test]
-    fn the_key_is_read_without_the_rest() {
-        for effect in samples() {
-            let mut bytes = Vec::new();
-            effect.encode(&mut bytes);
-            let is_of_one_key = format!("{effect:?}").contains("{ key: ");
-            assert_eq!(only_key(&bytes), is_of_one_key.then_some(b"key".as_slice()), "{effect:?}");
-        }
-    }
-
-    #[test]
-    fn hostile_counts_are_refused_before_allocation() {
-        let mut bytes = vec![tag::SET_ADD, 1, b'k'];
-        put_u64(&mut bytes, u64::MAX);
-        assert_eq!(Effect::decode(&bytes), Err(EffectError::Malformed));
-        assert_eq!(Effect::decode(&[200]), Err(EffectError::UnknownTag(200)));
-        assert_eq!(Effect::decode(&[tag::SWAP_DB, 0, 0x80, 0x02]), Err(EffectError::Malformed));
-    }
-}
+mod tests;

@@ -55,6 +55,18 @@ pub fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(bytes)
 }
 
+/// Joins words, each with its length.
+pub fn join_words<'w>(words: impl IntoIterator<Item = &'w [u8]>) -> Vec<u8> {
+    let mut joined = Vec::new();
+    words.into_iter().for_each(|word| put_bytes(&mut joined, word));
+    joined
+}
+
+/// The words of [`join_words`]. The iterator ends early at malformed bytes.
+pub fn words(mut joined: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
+    std::iter::from_fn(move || take_bytes(&mut joined))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,9 +7,11 @@ mod generic;
 mod geo;
 mod hash;
 mod hyperloglog;
+mod json;
 mod list;
 mod pubsub;
 mod scripting;
+mod search;
 mod server;
 mod set;
 mod sorted_set;
@@ -27,9 +29,11 @@ const GROUPS: &[(Group, &[CommandSpec])] = &[
     (Group::Geo, geo::ROWS),
     (Group::Hash, hash::ROWS),
     (Group::Hyperloglog, hyperloglog::ROWS),
+    (Group::Json, json::ROWS),
     (Group::List, list::ROWS),
     (Group::Pubsub, pubsub::ROWS),
     (Group::Scripting, scripting::ROWS),
+    (Group::Search, search::ROWS),
     (Group::Server, server::ROWS),
     (Group::Set, set::ROWS),
     (Group::SortedSet, sorted_set::ROWS),

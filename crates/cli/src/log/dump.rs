@@ -203,6 +203,9 @@ impl<W: Write> Printer<'_, W> {
                         Word::Bytes(bytes) => {
                             write!(self.out, " \"{}\"", effect::escape(bytes, bytes_max))?;
                         }
+                        Word::Owned(bytes) => {
+                            write!(self.out, " \"{}\"", effect::escape(bytes, bytes_max))?;
+                        }
                         Word::Plain(text) => write!(self.out, " {text}")?,
                     }
                 }
@@ -212,6 +215,7 @@ impl<W: Write> Printer<'_, W> {
                 let keys = told.keys.iter().map(|key| effect::escape(key, bytes_max));
                 let words = told.words.iter().map(|word| match word {
                     Word::Bytes(bytes) => effect::escape(bytes, bytes_max),
+                    Word::Owned(bytes) => effect::escape(bytes, bytes_max),
                     Word::Plain(text) => text.clone(),
                 });
                 let mut object = json_front(record);

@@ -1,6 +1,7 @@
 //! An effect in words: its name, the keys it changes, and the rest, quoted so that any bytes stay on one line.
 
 use base::UnixMs;
+use json::Change;
 use wire::effect::{Effect, End, Expiry, ProducersChange, Scope};
 
 use crate::out::utc;
@@ -10,6 +11,8 @@ use crate::out::utc;
 pub(super) enum Word<'a> {
     /// What a client gave: shown in quotes.
     Bytes(&'a [u8]),
+    /// The same, if the log has these bytes in another form.
+    Owned(Vec<u8>),
     /// A number, a time or a word of ours.
     Plain(String),
 }
@@ -62,6 +65,32 @@ pub(super) fn tell<'a>(effect: &Effect<'a>) -> Told<'a> {
     Told { name, keys, words, is_of_databases }
 }
 
+/// For each change: its kind, its path, and its values as JSON text.
+fn json_edit<'a>(edit: &[u8]) -> Vec<Word<'a>> {
+    let Ok(changes) = json::Changes::of(edit) else { return vec![plain("malformed")] };
+    let mut words = Vec::new();
+    for (location, change) in changes {
+        words.push(match change {
+            Change::Set(_) => plain("set"),
+            Change::Remove => plain("remove"),
+            Change::Insert { at, .. } => named("insert", at),
+            Change::Keep { start, count } => named("keep", format!("{start}+{count}")),
+            Change::Append(_) => plain("append"),
+            Change::Add { .. } => plain("add"),
+        });
+        words.push(Word::Owned(location.to_path(None)));
+        for (name, value) in change.values() {
+            words.extend(
+                name.map(<[u8]>::to_vec).into_iter().chain([value.text()]).map(Word::Owned),
+            );
+        }
+        if let Change::Append(text) = change {
+            words.push(Word::Owned(text.to_vec()));
+        }
+    }
+    words
+}
+
 /// The name of an effect, and the words after its keys.
 #[expect(clippy::too_many_lines, reason = "one arm for each effect")]
 fn describe<'a>(effect: &Effect<'a>) -> (&'static str, Vec<Word<'a>>) {
@@ -79,6 +108,11 @@ fn describe<'a>(effect: &Effect<'a>) -> (&'static str, Vec<Word<'a>>) {
         Effect::FunctionLoad { name, code } => ("function-load", bytes(&[name, code])),
         Effect::FunctionDelete { name } => ("function-delete", bytes(&[name])),
         Effect::FunctionFlush => ("function-flush", Vec::new()),
+        Effect::IndexSet { definition, .. } => {
+            ("index-set", wire::varint::words(definition).map(Word::Bytes).collect())
+        }
+        Effect::IndexDelete { name } => ("index-delete", bytes(&[name])),
+        Effect::Typed { edit, .. } => ("json", json_edit(edit)),
         Effect::DigestBegin { at, order } => {
             ("digest-begin", vec![named("at", at), named("order", order)])
         }

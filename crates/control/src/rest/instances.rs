@@ -22,7 +22,8 @@ use cluster::state::Command;
 use cluster::status::status;
 use cluster::zones::model::ZoneChange;
 use protocol::parameters::{
-    CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER_AUTO, PARAMETERS, REDIS_VERSION,
+    CROSS_SLOT_TRANSACTIONS, ENABLE_JSON, ENABLE_SEARCH, KEEP_TOGETHER_AUTO, PARAMETERS,
+    REDIS_VERSION,
 };
 use serde::Deserialize;
 
@@ -107,7 +108,8 @@ pub(super) async fn creation(
             params.entry(row.name.into()).or_insert_with(|| row.default_in(version).into());
         }
     }
-    for (name, value) in [(CROSS_SLOT_TRANSACTIONS, "atomic"), (KEEP_TOGETHER_AUTO, "yes")] {
+    let switches = [KEEP_TOGETHER_AUTO, ENABLE_JSON, ENABLE_SEARCH].map(|name| (name, "yes"));
+    for (name, value) in switches.into_iter().chain([(CROSS_SLOT_TRANSACTIONS, "atomic")]) {
         if changing::check_known(app, name, value).is_ok() {
             params.entry(name.into()).or_insert_with(|| value.into());
         }

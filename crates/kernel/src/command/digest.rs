@@ -71,6 +71,7 @@ impl Digest {
             Value::Set(_) => 2,
             Value::Zset(_) => 3,
             Value::Hash(_) => 4,
+            Value::Typed(_) => 5,
             Value::Stream(_) => 6,
         };
         self.mix(&kind.to_be_bytes());
@@ -91,6 +92,7 @@ impl Digest {
                     self.add_mixed(&[field, value.text(&mut other)], marks);
                 }
             }
+            Value::Typed(store::Typed::Json(document)) => self.mix(&document.text()),
             Value::Stream(stream) => {
                 for entry in stream.range(StreamId::MIN, StreamId::MAX) {
                     let StreamId { ms, seq } = entry.id;

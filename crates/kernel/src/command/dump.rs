@@ -40,6 +40,7 @@ const IDLE_SECONDS_MAX: u32 = (1 << 24) - 1;
 /// What a payload says it holds, in the words of Redis' log.
 fn form(payload: &[u8]) -> &'static str {
     match payload.first() {
+        Some(7) => "Module value",
         Some(9) => "Zipmap",
         Some(10) => "List ziplist",
         Some(11) => "Intset",
@@ -70,6 +71,7 @@ fn bad_value(payload: &[u8]) -> ErrorReply {
             "Duplicate stream consumer detected, or a pending entry that has not one owner"
                 .to_owned()
         }
+        "Module value" => "JSON document that is malformed or too large".to_owned(),
         form => format!("{form} with dup elements, or without any"),
     };
     tracing::warn!("{what}: integrity check failed, RESTORE refused a payload.");
@@ -156,6 +158,9 @@ fn restore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         OpenError::Seal => BAD_SEAL,
         OpenError::Value(_) => bad_data(payload),
     })?;
+    if let Value::Json(_) = value {
+        super::json::check_enabled(cx)?;
+    }
     decode::to_shard(&mut value, cx.keys.times().lead_ms);
     let checked = Restored::check(value, cx.keys, payload.len());
     let value = checked.ok_or_else(|| bad_value(payload))?;
@@ -248,6 +253,7 @@ impl Restored {
     fn lengths<'a>(&'a self, key: &'a [u8]) -> Box<dyn Iterator<Item = usize> + 'a> {
         match self.0.value() {
             store::Value::String(value) => Box::new(std::iter::once(value.len())),
+            store::Value::Typed(typed) => Box::new(std::iter::once(typed.edit_bytes())),
             store::Value::List(list) => Box::new(list.iter().map(|element| element.text_len())),
             store::Value::Set(set) => Box::new(set.iter().map(|member| member.text_len())),
             store::Value::Zset(zset) => Box::new(zset.iter().map(|(_, member)| member.text_len())),

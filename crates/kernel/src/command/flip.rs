@@ -44,7 +44,7 @@ pub(crate) fn flip_bit(keys: &mut Keyspace, db: u16, key: &[u8]) -> Result<(), E
             }
             vec![Effect::ZsetAdd { key, members: vec![(score, &old)] }]
         }
-        Value::Stream(_) => return Err(NO_BIT),
+        Value::Stream(_) | Value::Typed(_) => return Err(NO_BIT),
     };
     for effect in effects {
         keys.store_mut().apply(db, &effect).expect("it fits what is there");

@@ -15,6 +15,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("hotkeys|help", Handler::Data(help)),
     ("latency|help", Handler::Data(help)),
     ("memory|help", Handler::Data(help)),
+    ("json.debug|help", Handler::Data(help)),
     ("module|help", Handler::Data(help)),
     ("object|help", Handler::Data(help)),
     ("pubsub|help", Handler::Data(help)),

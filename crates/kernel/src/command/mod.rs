@@ -38,6 +38,7 @@ mod hotkeys;
 mod hyperloglog;
 mod instance;
 pub(crate) mod internal;
+pub(crate) mod json;
 mod keys;
 pub mod latency;
 mod lcs;

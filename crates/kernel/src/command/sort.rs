@@ -159,7 +159,7 @@ fn elements(keys: &mut Keyspace, key: &[u8]) -> Result<(Vec<Vec<u8>>, bool), Sto
         Some(Value::Zset(zset)) => {
             Ok((zset.iter().map(|(_, member)| own(member)).collect(), false))
         }
-        Some(Value::String(_) | Value::Hash(_) | Value::Stream(_)) => {
+        Some(Value::String(_) | Value::Hash(_) | Value::Stream(_) | Value::Typed(_)) => {
             Err(ErrorReply::WRONG_TYPE.into())
         }
     }

@@ -27,6 +27,7 @@ const FILES: &[&[Binding]] = &[
     super::help::COMMANDS,
     super::hotkeys::COMMANDS,
     super::hyperloglog::COMMANDS,
+    super::json::COMMANDS,
     super::keys::COMMANDS,
     super::latency::COMMANDS,
     super::lcs::COMMANDS,

@@ -110,6 +110,8 @@ pub struct Settings {
     pub lua_memory_limit: u64,
     /// `cross-slot-transactions atomic`
     pub has_atomic_transactions: bool,
+    /// `enable-json`
+    pub is_json_enabled: bool,
     pub keep_together: base::KeyGroups,
     /// `None`: `auto`.
     pub redis_version: Option<RedisVersion>,
@@ -476,6 +478,7 @@ impl Settings {
             logged_arg_bytes_max: values.number("slowlog-entry-max-string-len"),
             latency_tracking: values.is_on("latency-tracking"),
             busy_reply_threshold_ms: values.number("busy-reply-threshold"),
+            is_json_enabled: values.is_on("enable-json"),
             has_atomic_transactions: values.text("cross-slot-transactions") == "atomic",
             keep_together: values.key_groups(),
             lua_memory_limit: values.number("lua-memory-limit"),

@@ -4,6 +4,7 @@
 //! - The command is deterministic at the replica: absolute times, no names of users, nothing relative to a clock.
 //! - A command is a RESP array of bulk strings, as a master sends it.
 
+mod json;
 mod stream;
 
 use base::number::format_double;
@@ -119,6 +120,9 @@ pub(super) fn effect(
         }
         Effect::FunctionDelete { name } => command(out, &[b"FUNCTION", b"DELETE", name]),
         Effect::FunctionFlush => command(out, &[b"FUNCTION", b"FLUSH"]),
+        Effect::IndexSet { name, definition } => return index(out, name, Some(definition)),
+        Effect::IndexDelete { name } => return index(out, name, None),
+        Effect::Typed { key, edit, .. } => return json::edit(out, key, edit),
         Effect::StreamInsert { key, .. } => stream::restore(out, key, db, times),
         Effect::StreamAdd { .. }
         | Effect::StreamAddNode { .. }
@@ -134,6 +138,16 @@ pub(super) fn effect(
         | Effect::StreamProducers { .. }
         | Effect::StreamAck { .. } => return stream::effect(out, effect, outcome, db),
     }
+    1
+}
+
+/// Replaces or removes an index or an alias, where the replica has search. A definition is the command that creates the index.
+fn index(out: &mut Vec<u8>, name: &[u8], definition: Option<&[u8]>) -> usize {
+    const SCRIPT: &[u8] =
+        b"redis.pcall('FT.ALIASDEL', ARGV[1]) redis.pcall('FT.DROPINDEX', ARGV[1]) \
+                            if #ARGV > 1 then redis.pcall(unpack(ARGV, 2)) end";
+    let words = wire::varint::words(definition.unwrap_or_default());
+    command(out, &Vec::from_iter([b"EVAL", SCRIPT, b"0", name].into_iter().chain(words)));
     1
 }
 

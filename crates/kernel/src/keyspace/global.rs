@@ -48,13 +48,14 @@ fn is_open(shard: &Shard, key: &[u8]) -> bool {
     shard.progress_at(Slot::of(key)).is_some_and(|it| !it.is_fenced)
 }
 
-/// The text of a string, a field or a score.
+/// The text of a string, a field, a score or a document.
 pub(super) fn text_of(stored: Option<&Entry>, element: &[u8]) -> Option<Vec<u8>> {
     match stored?.value() {
         Value::String(string) => Some(string.text(&mut itoa::Buffer::new()).to_vec()),
         Value::Hash(hash) => hash.get(element).map(|value| value.to_vec()),
         Value::Zset(zset) => zset.score(element).map(|score| score.to_string().into_bytes()),
         Value::Set(set) => set.contains(element).then(Vec::new),
+        Value::Typed(store::Typed::Json(document)) => Some(document.text()),
         Value::List(_) | Value::Stream(_) => None,
     }
 }
@@ -130,7 +131,15 @@ impl Host for Writer<'_> {
         }
         let shown =
             |bytes: &[u8]| bytes[..bytes.len().min(SHOWN_BYTES_MAX)].escape_ascii().to_string();
-        let score = conflict.lost.try_into().ok().filter(|_| conflict.kind == store::Kind::Zset);
+        let lost = match conflict.kind {
+            store::Kind::Zset => conflict
+                .lost
+                .try_into()
+                .ok()
+                .map(|it| f64::from_le_bytes(it).to_string().into_bytes()),
+            store::Kind::Json => json::Packed::read(conflict.lost).map(json::Json::text),
+            _ => None,
+        };
         let stored = self.keys.store.db(conflict.db).get(conflict.key);
         self.conflicts.push(protocol::global::Conflict {
             at_ms: self.keys.times().system_now(),
@@ -140,10 +149,7 @@ impl Host for Writer<'_> {
             key: shown(conflict.key),
             kind: conflict.kind.name().to_owned(),
             element: shown(conflict.element),
-            lost: score.map_or_else(
-                || shown(conflict.lost),
-                |score| f64::from_le_bytes(score).to_string(),
-            ),
+            lost: shown(lost.as_deref().unwrap_or(conflict.lost)),
             kept: text_of(stored, conflict.element).map(|text| shown(&text)),
         });
     }

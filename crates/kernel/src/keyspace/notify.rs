@@ -22,7 +22,7 @@ use wire::record::Flags;
 
 use super::{Applied, Deferred, Keyspace};
 
-/// The classes of `notify-keyspace-events`, each with its letter there. (Events of modules and arrays never happen here.)
+/// The classes of `notify-keyspace-events`, each with its letter there. (Events of arrays never happen here.)
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Class {
     Generic,
@@ -34,6 +34,8 @@ pub(crate) enum Class {
     Expired,
     Evicted,
     Stream,
+    /// The types that Redis has as modules.
+    Module,
     /// A client looked for a key that is not there.
     KeyMiss,
     /// A key came into being; told before what was done to it.
@@ -45,7 +47,7 @@ pub(crate) enum Class {
 }
 
 impl Class {
-    const LETTERS: [(char, Class); 13] = [
+    const LETTERS: [(char, Class); 14] = [
         ('g', Class::Generic),
         ('$', Class::String),
         ('l', Class::List),
@@ -55,6 +57,7 @@ impl Class {
         ('x', Class::Expired),
         ('e', Class::Evicted),
         ('t', Class::Stream),
+        ('d', Class::Module),
         ('m', Class::KeyMiss),
         ('n', Class::New),
         ('o', Class::Overwritten),
@@ -507,6 +510,7 @@ fn merged_event(effect: &Effect<'_>, outcome: Outcome) -> Option<(Class, &'stati
         Effect::ZsetAdd { .. } => (Class::Zset, "zadd"),
         Effect::ZsetRemove { .. } => (Class::Zset, "zrem"),
         Effect::StreamAdd { .. } | Effect::StreamInsert { .. } => (Class::Stream, "xadd"),
+        Effect::Typed { .. } => (Class::Module, "json.set"),
         Effect::StreamDelete { .. } => (Class::Stream, "xdel"),
         Effect::StreamSetGroup { .. } if outcome.0 == 1 => (Class::Stream, "xgroup-create"),
         Effect::StreamRemoveGroup { .. } => (Class::Stream, "xgroup-destroy"),
@@ -529,6 +533,7 @@ fn written<'e>(db: u16, effect: &'e Effect<'_>) -> Option<(u16, &'e [u8])> {
         | Effect::HashSet { key, .. }
         | Effect::SetAdd { key, .. }
         | Effect::ZsetAdd { key, .. }
+        | Effect::Typed { key, .. }
         | Effect::StreamAdd { key, .. }
         | Effect::StreamInsert { key, .. }
         | Effect::StreamAddNode { key, .. }

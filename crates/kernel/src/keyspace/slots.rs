@@ -205,6 +205,9 @@ impl Keyspace {
             for key in &keys {
                 self.apply_unheard(db, &Effect::Delete { key })?;
             }
+            for name in &Vec::from_iter(self.store.db(db).indexes().keys().cloned()) {
+                self.apply_unheard(db, &Effect::IndexDelete { name })?;
+            }
         }
         self.removed.note_emptied();
         self.interest.set_by_client(true);

@@ -76,7 +76,12 @@ impl Extract {
                 Event::Aux { name, value } if name == image::CLOCK_LEAD.as_bytes() => {
                     self.lead_ms = parse_i64(&value).unwrap_or(0);
                 }
-                Event::Aux { .. } | Event::Sizes { .. } => {}
+                Event::Aux { name, value } => {
+                    if let Some((db, effect)) = image::index_of(&name, &value) {
+                        self.put(db, &effect);
+                    }
+                }
+                Event::Sizes { .. } => {}
                 Event::Function(code) => {
                     let header = LibraryHeader::parse(&code).map_err(SendError::Image)?;
                     self.put(0, &Effect::FunctionLoad { name: &header.name, code: &code });

@@ -467,9 +467,11 @@ impl Take {
                 self.place_of(a.max(b))?;
                 self.dbs.swap(usize::from(a), usize::from(b));
             }
-            Effect::FunctionLoad { .. } | Effect::FunctionDelete { .. } | Effect::FunctionFlush => {
-                self.apply_to_libraries(keys, &effect)?
-            }
+            Effect::FunctionLoad { .. }
+            | Effect::FunctionDelete { .. }
+            | Effect::FunctionFlush
+            | Effect::IndexSet { .. }
+            | Effect::IndexDelete { .. } => self.apply_to_libraries(keys, db, &effect)?,
             // After the loss of a shard, the giver may lack the key groups of this shard.
             _ if !keys.grouping().is_empty()
                 && effect.only_key().is_some_and(|key| !keys.is_taking(key)) =>
@@ -496,19 +498,29 @@ impl Take {
         place.ok_or_else(|| format!("this shard has no database {db}"))
     }
 
-    /// Clients change libraries in all shards at once. A new one lacks only what was there before it: that comes with the image, and
-    /// what has happened since then comes again.
-    fn apply_to_libraries(&self, keys: &mut Keyspace, effect: &Effect<'_>) -> Result<(), String> {
+    /// Clients change libraries and indexes in all shards at once. A new shard lacks only the older definitions: these come with
+    /// the image, and the later changes come again.
+    fn apply_to_libraries(
+        &self,
+        keys: &mut Keyspace,
+        db: u16,
+        effect: &Effect<'_>,
+    ) -> Result<(), String> {
         let is_there = match effect {
             Effect::FunctionLoad { name, .. } if !self.is_following() => {
                 keys.store().libraries().get(name).is_some()
+            }
+            // Setting the same definition again would build the index again.
+            Effect::IndexSet { name, definition } => {
+                let own = keys.store().db(db).indexes().get(*name);
+                own.is_some_and(|own| !self.is_following() || *own.bytes == **definition)
             }
             _ => false,
         };
         if !self.takes_libraries || is_there {
             return Ok(());
         }
-        keys.apply_unseen(0, effect).map_err(|error| error.to_string())
+        keys.apply_unseen(db, effect).map_err(|error| error.to_string())
     }
 
     /// The effect with the times and databases of this shard. `None`: there is nothing to do here.

@@ -47,7 +47,7 @@ fn memory(entry: &Entry) -> usize {
 
 fn elements(entry: &Entry) -> usize {
     match entry.value() {
-        Value::String(_) => 0,
+        Value::String(_) | Value::Typed(_) => 0,
         Value::List(list) => list.len(),
         Value::Hash(hash) => hash.len(),
         Value::Set(set) => set.len(),

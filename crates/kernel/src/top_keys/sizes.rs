@@ -19,7 +19,7 @@ impl KeySizes {
             Value::Set(set) => (2, set.len()),
             Value::Zset(zset) => (3, zset.len()),
             Value::Hash(hash) => (4, hash.len()),
-            Value::Stream(_) => return,
+            Value::Stream(_) | Value::Typed(_) => return,
         };
         let bits = usize::BITS - size.leading_zeros();
         *self.0.entry((db, title)).or_default().entry(bits).or_default() += 1;

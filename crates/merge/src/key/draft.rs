@@ -203,7 +203,7 @@ impl<'k, 'a> Draft<'k, 'a> {
                 self.pull(0..u64::MAX);
                 self.push(End::Tail, list.iter().map(|it| it.to_vec().into()).collect());
             }
-            Value::String(_) => names.push(Vec::new()),
+            Value::String(_) | Value::Typed(_) => names.push(Vec::new()),
             Value::Stream(_) => {
                 names.retain(|name| plain::group_of(name).is_none());
                 self.keep_stream();

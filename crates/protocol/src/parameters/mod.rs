@@ -18,6 +18,8 @@ pub use table::{Change, PARAMETERS, Parameter};
 pub use values::Values;
 
 /// The parameter that sets the version in INFO and HELLO.
+pub const ENABLE_JSON: &str = "enable-json";
+pub const ENABLE_SEARCH: &str = "enable-search";
 pub const REDIS_VERSION: &str = "redis-version";
 /// The parameter that says which commands wait for the earlier commands of their connection.
 pub const PROXY_ORDER: &str = "proxy-order";

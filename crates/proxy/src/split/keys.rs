@@ -40,12 +40,21 @@ impl Places {
         name: &'w [u8],
         words_of_keys: impl Iterator<Item = [&'w [u8]; WORDS]>,
     ) -> Vec<Part> {
+        let parts = self.shards.iter().zip(self.with_keys(name, words_of_keys));
+        parts.map(|(shard, words)| Part::of(*shard, &words)).collect()
+    }
+
+    /// The words of those commands.
+    fn with_keys<'w, const WORDS: usize>(
+        &self,
+        name: &'w [u8],
+        words_of_keys: impl Iterator<Item = [&'w [u8]; WORDS]>,
+    ) -> Vec<Vec<&'w [u8]>> {
         let mut requests = vec![vec![name]; self.shards.len()];
         for (place, words) in self.of_keys.iter().zip(words_of_keys) {
             requests[*place].extend(words);
         }
-        let parts = self.shards.iter().zip(&requests);
-        parts.map(|(shard, words)| Part::of(*shard, words)).collect()
+        requests
     }
 
     /// A command for each key.
@@ -106,6 +115,15 @@ pub(super) fn begin(
     match spec.name {
         "mget" => {
             let parts = places.grouped(b"MGET", keys.iter().map(|key| [*key]));
+            Ok((Combiner::Merge(Merge::Pick(places.of_keys)), parts))
+        }
+        "json.mget" => {
+            let requests = places.with_keys(b"JSON.MGET", keys.iter().map(|key| [*key]));
+            let path = args.key(args.len() - 1);
+            let parts = places.shards.iter().zip(requests);
+            let parts = parts
+                .map(|(shard, words)| Part::of(*shard, &[words, vec![path]].concat()))
+                .collect();
             Ok((Combiner::Merge(Merge::Pick(places.of_keys)), parts))
         }
         "mset" if args.len().is_multiple_of(2) => Err(ErrorReply::wrong_arity("mset")),

@@ -13,6 +13,9 @@ pub(super) fn apply(
     effect: &Effect<'_>,
 ) -> Result<Outcome, ApplyError> {
     let outcome = change(store, db, effect)?;
+    if matches!(effect, Effect::FlushDb | Effect::FlushAll | Effect::SwapDb { .. }) {
+        store.renew_indexes_version();
+    }
     if store.env.access.is_lrm {
         // Under the other policies, these effects keep the clock of the key.
         let (db, key) = match *effect {

@@ -12,6 +12,8 @@
 //! | FunctionLoad | 1 if it replaced a library, else 0 | - | - |
 //! | FunctionDelete | 1 if the library was there, else 0 | - | - |
 //! | FunctionFlush | libraries removed | - | - |
+//! | IndexSet | 1 if it replaced a definition, else 0 | - | - |
+//! | IndexDelete | 1 if the definition was there, else 0 | - | - |
 //! | DigestBegin, DigestEnd, Owns, Cut, SetGrouping | 0 | - | - |
 //! | SetString | bytes of the value | created | replaced |
 //! | Append, SetRange | new length in bytes | created | `WrongType` |
@@ -39,6 +41,7 @@
 //! | StreamDeliver, StreamClaim | IDs given | `NoSuchKey` | `WrongType` |
 //! | StreamProducers | 1 if the window is new, else 0 | `NoSuchKey` | `WrongType` |
 //! | StreamAck | IDs that were pending | `NoSuchKey` | `WrongType` |
+//! | Typed | 1 if the key is new, else 0 | created, or `BadEdit` | `WrongType` |
 //!
 //! Invariants
 //! - An error leaves the data as it was.
@@ -52,6 +55,7 @@ mod list;
 mod set;
 pub(crate) mod stream;
 mod string;
+mod typed;
 mod zset;
 
 use wire::effect::Effect;
@@ -105,6 +109,8 @@ pub enum ApplyError {
     BadNode,
     #[error("the key groups are malformed, or give a stored key another slot")]
     BadGrouping,
+    #[error("the edit is malformed, or does not fit the value")]
+    BadEdit,
 }
 
 /// Longest string that APPEND and SETRANGE may make, whatever `proto-max-bulk-len` says.
@@ -150,6 +156,9 @@ pub(crate) fn apply(
     effect: &Effect<'_>,
 ) -> Result<Outcome, ApplyError> {
     check_databases(store, db, effect)?;
+    if store.has_indexes() {
+        crate::indexes::note(store, db, effect);
+    }
     match effect {
         Effect::Rename { .. }
         | Effect::Copy { .. }
@@ -165,6 +174,11 @@ pub(crate) fn apply(
         }
         Effect::FunctionDelete { name } => Ok(Outcome::flag(store.libraries.remove(name))),
         Effect::FunctionFlush => Ok(Outcome::count(store.libraries.clear())),
+        Effect::IndexSet { name, definition } => {
+            Ok(Outcome::flag(store.define_index(db, name, Some(definition))))
+        }
+        Effect::IndexDelete { name } => Ok(Outcome::flag(store.define_index(db, name, None))),
+        Effect::Typed { key, kind, edit } => typed::apply(target(store, db, key), *kind, edit),
         Effect::SetGrouping { text } => store.set_grouping(text).map(|()| Outcome(0)),
         // Marks in the history: nodes and readers of the log act on them.
         Effect::DigestBegin { .. }

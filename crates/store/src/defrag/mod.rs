@@ -10,7 +10,8 @@
 //! - A step is a bucket of a table, a leaf of a tree, or a node of a list or stream. It copies no allocation above 14 KiB.
 //! - Commands may run between two slices. A pass holds cursors only, and any number is a valid cursor.
 //!
-//! What does not move: nodes that a snapshot shares, deadlines of fields, groups of streams, and the trees over the nodes of long streams.
+//! What does not move: nodes that a snapshot shares, deadlines of fields, groups of streams, the trees over the nodes of long
+//! streams, and large JSON documents.
 
 mod mover;
 
@@ -44,7 +45,7 @@ pub(crate) struct Unfinished {
 impl Unfinished {
     pub(crate) fn of(entry: &Entry, slot: base::Slot, cursor: Cursor) -> Unfinished {
         let parts = match entry.value() {
-            Value::String(_) => 0,
+            Value::String(_) | Value::Typed(_) => 0,
             Value::List(list) => list.node_count(),
             Value::Hash(hash) => hash.len(),
             Value::Set(set) => set.len(),

@@ -47,6 +47,11 @@ impl<'a> Mover<'a> {
         self.count(self.slabs.is_none_or(|slabs| slabs.is_sparse(value)))
     }
 
+    /// As [`wants`](Self::wants), unless the bytes are too many for a slab.
+    pub(crate) fn wants_flat(&mut self, bytes: &[u8]) -> bool {
+        bytes.len() <= COPIED_BYTES_MAX && self.wants(bytes)
+    }
+
     /// As [`wants`](Self::wants) for an allocation of [`heap`](crate::memory::heap), which begins with `first`.
     pub(crate) fn wants_place<T>(&mut self, first: &T, bytes: usize) -> bool {
         self.count(self.slabs.is_none_or(|slabs| slabs.is_sparse_place(first, bytes)))

@@ -18,7 +18,7 @@ impl<'a> Elements<'a> {
             Value::Hash(hash) => hash.table().map(Elements::Hash),
             Value::Set(set) => set.table().map(Elements::Set),
             Value::Zset(zset) => zset.table().map(Elements::Zset),
-            Value::String(_) | Value::List(_) | Value::Stream(_) => None,
+            Value::String(_) | Value::List(_) | Value::Stream(_) | Value::Typed(_) => None,
         }
     }
 

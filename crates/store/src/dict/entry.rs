@@ -3,7 +3,7 @@
 //! ```text
 //!   ┌ flags u8 ┬ clock u24 ┬ key length u8 ┬ inline length u8 ─┐ 6 bytes; if wide: inline length u16
 //!   ├ expiry u64, if any ──────────────────────────────────────┤
-//!   ├ held: i64, Box<Buffer>, List, Hash, Set, Zset, Stream ───┤ unless the value is an inline string
+//!   ├ held: i64, Box<Buffer>, List, Hash, Set, Zset, Tagged ───┤ unless the value is an inline string
 //!   ├ key length u32, if wide ┬ key ... ┬ inline bytes ────────┤ a string, or the room of a small collection
 //!   └─────────────────────────┴─────────┴──────────────────────┘
 //!   flags: bits 0-2 form of the value, 3 expiry, 4 snapshot parity, 5 wide, 6 value taken, 7 in a strand
@@ -33,7 +33,7 @@ use super::{Item, hash_of, prefetch_line};
 use crate::defrag::{Cursor, Mover};
 use crate::memory::heap;
 use crate::value::{Body, INLINE_BYTES_MAX, Kind, StringRef, Value};
-use crate::{Hash, List, Set, Stream, Zset};
+use crate::{Hash, List, Set, Stream, Typed, Zset};
 
 #[repr(C)]
 struct Head {
@@ -64,7 +64,13 @@ mod form {
     pub(super) const HASH: u8 = 4;
     pub(super) const SET: u8 = 5;
     pub(super) const ZSET: u8 = 6;
-    pub(super) const STREAM: u8 = 7;
+    pub(super) const TAGGED: u8 = 7;
+}
+
+/// The types that share the last form.
+enum Tagged {
+    Stream(Stream),
+    Typed(Typed),
 }
 
 /// A collection that can lie in its entry.
@@ -113,7 +119,7 @@ const HELD: [(usize, usize); 8] = {
         of::<Hash>(),
         of::<Set>(),
         of::<Zset>(),
-        of::<Stream>(),
+        of::<Tagged>(),
     ]
 };
 
@@ -142,7 +148,10 @@ impl Entry {
             Body::Hash(hash) => Entry::build_collection(flags, key, hash),
             Body::Set(set) => Entry::build_collection(flags, key, set),
             Body::Zset(zset) => Entry::build_collection(flags, key, zset),
-            Body::Stream(stream) => Entry::build(flags | form::STREAM, key, stream, 0),
+            Body::Stream(stream) => {
+                Entry::build(flags | form::TAGGED, key, Tagged::Stream(stream), 0)
+            }
+            Body::Typed(typed) => Entry::build(flags | form::TAGGED, key, Tagged::Typed(typed), 0),
         };
         entry.with_expiry(expiry)
     }
@@ -392,7 +401,10 @@ impl Entry {
             form::HASH => Value::Hash(self.held(form::HASH)),
             form::SET => Value::Set(self.held(form::SET)),
             form::ZSET => Value::Zset(self.held(form::ZSET)),
-            form::STREAM => Value::Stream(self.held(form::STREAM)),
+            form::TAGGED => match self.held(form::TAGGED) {
+                Tagged::Stream(stream) => Value::Stream(stream),
+                Tagged::Typed(typed) => Value::Typed(typed),
+            },
             other => unreachable!("no value has the form {other}"),
         }
     }
@@ -403,9 +415,14 @@ impl Entry {
             form::HASH => Kind::Hash,
             form::SET => Kind::Set,
             form::ZSET => Kind::Zset,
-            form::STREAM => Kind::Stream,
+            form::TAGGED => self.tagged_kind(),
             _ => Kind::String,
         }
+    }
+
+    #[inline(never)]
+    fn tagged_kind(&self) -> Kind {
+        self.value().kind()
     }
 
     /// The buffer of a long string, for a reply that shares it.
@@ -470,7 +487,11 @@ impl Entry {
     }
 
     pub(crate) fn stream_mut(&mut self) -> Option<&mut Stream> {
-        self.held_mut(form::STREAM)
+        if let Tagged::Stream(stream) = self.held_mut(form::TAGGED)? { Some(stream) } else { None }
+    }
+
+    pub(crate) fn typed_mut(&mut self) -> Option<&mut Typed> {
+        if let Tagged::Typed(typed) = self.held_mut(form::TAGGED)? { Some(typed) } else { None }
     }
 
     /// Moves the held value out; what stays may only be replaced or dropped. The value may still use the room.
@@ -486,7 +507,10 @@ impl Entry {
                 form::HASH => Body::Hash(self.held_address().read()),
                 form::SET => Body::Set(self.held_address().read()),
                 form::ZSET => Body::Zset(self.held_address().read()),
-                form::STREAM => Body::Stream(self.held_address().read()),
+                form::TAGGED => match self.held_address().read() {
+                    Tagged::Stream(stream) => Body::Stream(stream),
+                    Tagged::Typed(typed) => Body::Typed(typed),
+                },
                 other => unreachable!("form {other} holds nothing that must be taken"),
             }
         }
@@ -548,9 +572,12 @@ impl Entry {
                 mover.vec(bytes);
             }
         }
+        if let Some(typed) = self.typed_mut() {
+            typed.defrag(mover);
+        }
         match self.kind() {
             _ if self.has_room() => 0,
-            Kind::String => 0,
+            Kind::String | Kind::Json => 0,
             Kind::List => self.list_mut().map_or(0, |list| list.defrag(cursor, mover)),
             Kind::Hash => self.edit(|hash: &mut Hash| hash.defrag(cursor, mover)),
             Kind::Set => self.edit(|set: &mut Set| set.defrag(cursor, mover)),
@@ -614,6 +641,7 @@ impl Entry {
             Value::Set(set) => set.memory_bytes(samples),
             Value::Zset(zset) => zset.memory_bytes(samples),
             Value::Stream(stream) => stream.memory_bytes(samples),
+            Value::Typed(typed) => typed.memory_bytes(),
         }
     }
 }

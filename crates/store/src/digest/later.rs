@@ -1,12 +1,14 @@
-//! Long lists and streams: their digests depend on order, so they are taken from the first node to the last, a few nodes
+//! Long lists, streams and JSON documents: their digests depend on order, so they are taken from the first node to the last, a few nodes
 //! at a time, of nodes that are shared with the value as it was.
 
+use json::TextPieces;
 use triomphe::Arc;
 use wire::stream::{Node as StreamNode, StreamId};
 
 use super::slots::Head;
-use super::{Times, mix, of_next, of_next_entry, of_rest};
+use super::{PIECE_BYTES, Times, mix, of_next, of_next_entry, of_piece, of_rest, of_string};
 use crate::list::{Node, NodeRef};
+use crate::typed::Typed;
 use crate::value::Value;
 
 /// Streams with more nodes than this are not digested at once: some 64 KiB.
@@ -27,6 +29,12 @@ enum Nodes {
         /// Digest of what a stream has beside entries.
         rest: u64,
     },
+    Json {
+        pieces: TextPieces,
+        /// The printed text that is in no digest yet, and the number of pieces before that text.
+        text: Vec<u8>,
+        number: u64,
+    },
 }
 
 impl Later {
@@ -38,7 +46,11 @@ impl Later {
                 let nodes = stream.share_nodes().into_nodes();
                 Nodes::Stream { nodes, rest: of_rest(stream, times) }
             }
+            Value::Typed(typed @ Typed::Json(document)) if typed.is_large() => {
+                Nodes::Json { pieces: document.text_pieces(), text: Vec::new(), number: 0 }
+            }
             Value::String(_)
+            | Value::Typed(_)
             | Value::Hash(_)
             | Value::Set(_)
             | Value::Zset(_)
@@ -63,6 +75,22 @@ impl Later {
                 }
                 None => self.head.take(),
             },
+            // The result is `of_string` of the whole text.
+            Nodes::Json { pieces, text, number } => {
+                let has_more = pieces.print_next(text);
+                if !has_more && *number == 0 {
+                    head.digest = of_string(text);
+                    return self.head.take();
+                }
+                let whole = text.len().saturating_sub(1) / PIECE_BYTES * PIECE_BYTES;
+                let done = if has_more { whole } else { text.len() };
+                for piece in text[..done].chunks(PIECE_BYTES) {
+                    head.digest = head.digest.wrapping_add(of_piece(*number, piece));
+                    *number += 1;
+                }
+                text.drain(..done);
+                self.head.take_if(|_| !has_more)
+            }
             Nodes::Stream { nodes, rest } => match nodes.next() {
                 Some((key, node)) => {
                     let view = node.view(key);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   digest of a slot      = sum of mix(database, digest of the entry) over its keys     order does not count; 0: no key
-//!   digest of libraries   = sum of mix(name, code)
+//!   digest of libraries   = sum of mix(name, code), and of mix(database, name, definition) of each search index
 //!
 //!   encoded    libraries u64 | { slot u16 | digest u64 } of each slot whose digest is not 0, by slot    little-endian
 //! ```
@@ -21,7 +21,6 @@ use wire::listpack::{Element, TextBuffer};
 use super::later::Later;
 use super::{PIECE_BYTES, Times, mix, of_deadline, of_entry_with, of_parts, of_piece, of_scored};
 use crate::dict::Entry;
-use crate::libraries::Libraries;
 use crate::snapshot::{Bounds, Part, SnapshotRunning, SnapshotSink, StrandId};
 use crate::store::Store;
 use crate::value::Kind;
@@ -53,15 +52,21 @@ impl Differences {
 
 impl SlotDigests {
     /// Those of a store without keys.
-    fn new(libraries: &Libraries) -> SlotDigests {
-        let library = |(name, code): (&[u8], &[u8])| mix(&[name, code]);
-        let libraries = libraries.iter().map(library).fold(0, u64::wrapping_add);
-        SlotDigests { slots: vec![0; Slot::COUNT].into_boxed_slice(), libraries }
+    fn new(store: &Store) -> SlotDigests {
+        let libraries = store.libraries().iter().map(|(name, code)| mix(&[name, code]));
+        let indexes =
+            store.indexes().map(|(db, name, it)| mix(&[&db.to_le_bytes(), name, &it.bytes]));
+        let libraries = libraries.chain(indexes).fold(0, u64::wrapping_add);
+        SlotDigests { libraries, ..SlotDigests::empty() }
+    }
+
+    fn empty() -> SlotDigests {
+        SlotDigests { slots: vec![0; Slot::COUNT].into_boxed_slice(), libraries: 0 }
     }
 
     /// The digests of a store as it is. Takes as long as there is data: for tools and tests.
     pub fn of_store(store: &Store) -> SlotDigests {
-        let mut digests = SlotDigests::new(store.libraries());
+        let mut digests = SlotDigests::new(store);
         for number in 0..store.databases() {
             store
                 .db(number)
@@ -118,10 +123,8 @@ impl SlotDigests {
     pub fn decode(bytes: &[u8]) -> Option<SlotDigests> {
         let (libraries, rest) = bytes.split_first_chunk::<8>()?;
         let (items, []) = rest.as_chunks::<SLOT_BYTES>() else { return None };
-        let mut digests = SlotDigests {
-            slots: vec![0; Slot::COUNT].into_boxed_slice(),
-            libraries: u64::from_le_bytes(*libraries),
-        };
+        let mut digests =
+            SlotDigests { libraries: u64::from_le_bytes(*libraries), ..SlotDigests::empty() };
         let mut next = 0;
         for [s0, s1, digest @ ..] in items {
             let slot = Slot::new(u16::from_le_bytes([*s0, *s1]))?;
@@ -264,13 +267,13 @@ impl Store {
     /// Begins to take the digests of this very moment, by a walk as that of a snapshot: [`Store::walk`] goes on with it,
     /// and [`Store::abort_snapshot`] gives it up.
     pub fn begin_digests(&mut self) -> Result<Adding, SnapshotRunning> {
-        self.begin_sums(SlotDigests::new(self.libraries()), SlotSet::all(), Times::Exact)
+        self.begin_sums(SlotDigests::new(self), SlotSet::all(), Times::Exact)
     }
 
     /// As [`begin_digests`](Self::begin_digests), to compare `slots` with their copy in another shard. That shard has its
     /// own clock and libraries, so libraries do not count, and of a deadline only that it exists.
     pub fn begin_digests_of(&mut self, slots: &SlotSet) -> Result<Adding, SnapshotRunning> {
-        let digests = SlotDigests::new(&Libraries::default());
+        let digests = SlotDigests::empty();
         self.begin_sums(digests, slots.clone(), Times::Ignored)
     }
 
@@ -299,7 +302,7 @@ mod tests {
     use super::*;
 
     fn sample() -> SlotDigests {
-        let mut digests = SlotDigests::new(&Libraries::default());
+        let mut digests = SlotDigests::empty();
         (digests.slots[0], digests.slots[16_383], digests.libraries) = (1, u64::MAX, 7);
         digests
     }

@@ -160,7 +160,7 @@ impl<'a> Large<'a> {
             Value::String(StringRef::Bytes { bytes, is_edited: true }) => {
                 Some(Large::String(bytes))
             }
-            Value::String(_) | Value::List(_) | Value::Stream(_) => None,
+            Value::String(_) | Value::List(_) | Value::Stream(_) | Value::Typed(_) => None,
         }
     }
 

@@ -7,7 +7,8 @@
 mod stream;
 
 use base::{Slot, Times, UnixMs};
-use store::{Graveyard, Hash, Rng, Store as Data, StringRef, Value, digest};
+use store::{Graveyard, Hash, Rng, Store as Data, StringRef, Typed, Value, digest};
+use wire::data_type::DataType;
 use wire::effect::{Effect, End};
 use wire::listpack::Element;
 use wire::resp::response::Response;
@@ -78,6 +79,14 @@ impl Fetched {
             b"string" => fetch_string(call, key, pace.bytes, &mut data)?,
             b"list" => fetch_list(call, key, pace, &mut data)?,
             b"stream" => stream::fetch(call, key, pace, &mut data)?,
+            // No command reads a document in parts.
+            b"ReJSON-RL" => {
+                let text = call(&[b"JSON.GET", key])?;
+                if let Some(Ok(packed)) = text.as_bytes().map(json::Packed::parse) {
+                    let edit = &json::Edit::of_whole(packed.as_bytes());
+                    add(&mut data, &Effect::Typed { key: KEY, kind: DataType::Json, edit });
+                }
+            }
             b"set" => scan(call, b"SSCAN", key, pace, |_, members| {
                 add(&mut data, &Effect::SetAdd { key: KEY, members: members.to_vec() });
                 Ok(())
@@ -233,6 +242,9 @@ fn elements(value: Value<'_>) -> (&'static [u8], Elements<'_>) {
                 vec![score.to_string().into_bytes(), member.to_vec()]
             };
             (b"ZADD", Box::new(zset.iter().map(scored)))
+        }
+        Value::Typed(Typed::Json(document)) => {
+            (b"JSON.SET", Box::new(std::iter::once(vec![b"$".to_vec(), document.text()])))
         }
         Value::Stream(_) => unreachable!("a stream is restored as a whole"),
     }

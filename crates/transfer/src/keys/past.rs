@@ -121,9 +121,11 @@ fn apply(data: &mut Data, wanted: &Wanted, record: &Record<'_>) -> Result<(), Mi
     let effect = Effect::decode(record.payload)?;
     // What comes from a key that is not needed is not needed either.
     let (db, key, effect) = match effect {
-        Effect::FunctionLoad { .. } | Effect::FunctionDelete { .. } | Effect::FunctionFlush => {
-            return Ok(());
-        }
+        Effect::FunctionLoad { .. }
+        | Effect::FunctionDelete { .. }
+        | Effect::FunctionFlush
+        | Effect::IndexSet { .. }
+        | Effect::IndexDelete { .. } => return Ok(()),
         Effect::Rename { from, to } => match (wanted.needs(from), wanted.needs(to)) {
             (true, true) => (db, Some(to), effect),
             (true, false) => (db, Some(from), Effect::Delete { key: from }),

@@ -33,7 +33,7 @@ pub(super) struct SizedKey<'k> {
 }
 
 pub(super) fn is_known(kind: &[u8]) -> bool {
-    matches!(kind, b"string" | b"list" | b"set" | b"zset" | b"hash" | b"stream")
+    matches!(kind, b"string" | b"list" | b"set" | b"zset" | b"hash" | b"stream" | b"ReJSON-RL")
 }
 
 pub(super) fn sizes<'k>(

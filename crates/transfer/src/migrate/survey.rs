@@ -263,10 +263,10 @@ fn allows_psync(master: &Master, connection: &mut Connection) -> Result<bool, St
 /// Warns of modules, of commands that Pollux lacks, of a wrong clock, and of missing rights for the cutover.
 fn check_use(master: &mut Master, warnings: &mut Vec<String>) -> Result<(), String> {
     let modules = master.info.fields().filter(|(name, _)| *name == "module");
-    // Redis 8 and Valkey 9 list parts of themselves as modules.
+    // Redis 8 and Valkey 9 list parts of themselves as modules. JSON documents are copied, and search has no keys.
     let modules = modules
         .filter_map(|(_, it)| Info::part(it, "name"))
-        .filter(|it| !["vectorset", "lua"].contains(it));
+        .filter(|it| !["vectorset", "lua", "ReJSON", "json", "search"].contains(it));
     if let modules @ [_, ..] = &Vec::from_iter(modules)[..] {
         warnings.push(format!(
             "the server has modules, whose keys cannot be copied: {}",

@@ -37,16 +37,7 @@ impl Item {
 
     /// `None`: no key can have this value.
     pub(super) fn of_value(mut value: load::Value, deadline: Option<UnixMs>) -> Option<Item> {
-        let body = match decode::body(&mut value, &Thresholds::default())? {
-            Body::Inline(bytes) => Body::large(bytes.to_vec()),
-            Body::Int(number) => Body::Int(number),
-            Body::Large(bytes) => Body::Large(bytes),
-            Body::List(list) => Body::List(list),
-            Body::Hash(hash) => Body::Hash(hash),
-            Body::Set(set) => Body::Set(set),
-            Body::Zset(zset) => Body::Zset(zset),
-            Body::Stream(stream) => Body::Stream(stream),
-        };
+        let body = decode::body(&mut value, &Thresholds::default())?.into_owned();
         Some(Item { contents: Contents::Decoded(body), deadline })
     }
 

@@ -15,6 +15,8 @@ pub fn only_key(payload: &[u8]) -> Option<&[u8]> {
         | tag::FUNCTION_LOAD
         | tag::FUNCTION_DELETE
         | tag::FUNCTION_FLUSH
+        | tag::INDEX_SET
+        | tag::INDEX_DELETE
         | tag::DIGEST_BEGIN
         | tag::DIGEST_END
         | tag::OWNS
@@ -44,7 +46,7 @@ pub enum Scope<'a> {
     Swap(u16, u16),
     /// The slots of keys.
     Grouping,
-    /// Libraries of functions, and marks in the log.
+    /// Libraries of functions, definitions of indexes, and marks in the log.
     NoKey,
 }
 
@@ -94,6 +96,7 @@ impl<'a> Effect<'a> {
             | Effect::SetAdd { key, .. }
             | Effect::SetRemove { key, .. }
             | Effect::ZsetRemove { key, .. }
+            | Effect::Typed { key, .. }
             | Effect::StreamDelete { key, .. }
             | Effect::StreamTrim { key, .. } => Scope::Key(key, Aspect::Value),
             Effect::SetClock { key, .. } => Scope::Key(key, Aspect::Usage),
@@ -122,6 +125,8 @@ impl<'a> Effect<'a> {
             Effect::FunctionLoad { .. }
             | Effect::FunctionDelete { .. }
             | Effect::FunctionFlush
+            | Effect::IndexSet { .. }
+            | Effect::IndexDelete { .. }
             | Effect::DigestBegin { .. }
             | Effect::DigestEnd { .. }
             | Effect::Owns { .. }

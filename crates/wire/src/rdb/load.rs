@@ -61,6 +61,8 @@ pub enum Value {
     /// Member, score, ...: read it with [`scored`].
     ZsetListpack(Listpack),
     Stream(Box<Stream>),
+    /// The text of a document. Its syntax is not checked here.
+    Json(Vec<u8>),
 }
 
 /// A field of a [`Value::VolatileHash`].
@@ -345,7 +347,7 @@ impl Value {
             Value::SetListpack(pack) | Value::HashListpack(pack) | Value::ZsetListpack(pack) => {
                 pack.is_empty()
             }
-            Value::String(_) | Value::Stream(_) => false,
+            Value::String(_) | Value::Stream(_) | Value::Json(_) => false,
         }
     }
 }

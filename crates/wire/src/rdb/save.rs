@@ -24,7 +24,7 @@ pub use stream::Totals;
 use super::lzf::Compressor;
 use super::{
     Crc64, FIELD_DEADLINES, FIELD_DEADLINES_BYTES, VERSION, VERSION_OF_DEADLINES, container, kind,
-    length, opcode,
+    length, module, opcode,
 };
 use crate::listpack::{Element, Listpack};
 
@@ -307,6 +307,18 @@ impl Writer {
     pub fn begin_zset(&mut self, head: &Head<'_>, count: usize) {
         self.head(head, kind::ZSET_2);
         put_length(&mut self.out, count as u64);
+    }
+
+    /// A call of [`json_text`](Self::json_text) must follow.
+    pub fn begin_json(&mut self, head: &Head<'_>) {
+        self.head(head, kind::MODULE_2);
+        put_length(&mut self.out, module::JSON);
+    }
+
+    pub fn json_text(&mut self, text: &[u8]) {
+        put_length(&mut self.out, module::STRING);
+        self.strings.put(&mut self.out, text);
+        put_length(&mut self.out, module::END);
     }
 
     pub fn element(&mut self, element: Element<'_>) {

@@ -2,7 +2,8 @@
 
 use std::arch::x86_64::*;
 
-use super::{PackedRow, Row, portable};
+use super::portable::{self, LANES};
+use super::{PackedRow, Row};
 
 /// As an index of a shuffle, this value selects a zero.
 const Z: u8 = 0x80;
@@ -158,4 +159,33 @@ pub(super) fn histogram(rows: &[Row]) -> [u32; 64] {
         }
     }
     counts
+}
+
+#[target_feature(enable = "avx2")]
+pub(super) fn sum_terms(a: &[f32], b: &[f32], is_squared: bool) -> f32 {
+    let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
+    let mut sums = [_mm256_setzero_ps(); 4];
+    for (a, b) in a.iter().zip(b) {
+        // SAFETY: 32 floats and four vectors have the same size, and allow any bits.
+        let [a, b] =
+            unsafe { std::mem::transmute::<[[f32; LANES]; 2], [[__m256; 4]; 2]>([*a, *b]) };
+        let term = |at: usize| match is_squared {
+            true => _mm256_mul_ps(_mm256_sub_ps(a[at], b[at]), _mm256_sub_ps(a[at], b[at])),
+            false => _mm256_mul_ps(a[at], b[at]),
+        };
+        let added = |at: usize| _mm256_add_ps(sums[at], term(at));
+        sums = [added(0), added(1), added(2), added(3)];
+    }
+    let folded = _mm256_add_ps(_mm256_add_ps(sums[0], sums[1]), _mm256_add_ps(sums[2], sums[3]));
+    // SAFETY: as above, for one vector.
+    let folded = unsafe { std::mem::transmute::<__m256, [f32; 8]>(folded) };
+    portable::finish_sum(folded, a_rest, b_rest, is_squared)
+}
+
+#[target_feature(enable = "avx2")]
+pub(super) fn prefetch(vector: &[f32]) {
+    // The processor continues by itself after these four lines of its cache.
+    for line in vector.chunks(16).take(4) {
+        _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast());
+    }
 }

@@ -1,4 +1,4 @@
-//! Loops over bitmaps, listpacks and HyperLogLogs, with the vector instructions that the processor has.
+//! Loops over bitmaps, listpacks, HyperLogLogs and embeddings, with the vector instructions that the processor has.
 //!
 //! Each function has a portable version, which defines the result, and a version for AVX2. The choice is made at run time.
 //!
@@ -38,6 +38,24 @@ pub(crate) fn find(bytes: &[u8], pattern: [u8; 3]) -> Option<usize> {
 /// Sets `target[i]` to `of(target[i], source[i])`, up to the end of the shorter slice.
 pub fn combine(target: &mut [u8], source: &[u8], of: impl Fn(u8, u8) -> u8) {
     dispatch!(combine(target, source, of))
+}
+
+/// The dot product of two vectors of equal length. All processors round it in the same way.
+#[inline]
+pub fn dot(a: &[f32], b: &[f32]) -> f32 {
+    dispatch!(sum_terms(a, b, false))
+}
+
+/// As [`dot`], the square of the Euclidean distance.
+#[inline]
+pub fn squared_distance(a: &[f32], b: &[f32]) -> f32 {
+    dispatch!(sum_terms(a, b, true))
+}
+
+/// Asks the processor to load the beginning of a vector.
+#[inline]
+pub fn prefetch(vector: &[f32]) {
+    dispatch!(prefetch(vector))
 }
 
 /// 32 registers of a HyperLogLog, one byte each. A register is below 64.
@@ -94,6 +112,15 @@ mod tests {
             combine(&mut found, source, |a, b| a & !b);
             portable::combine(&mut expect, source, |a, b| a & !b);
             prop_assert_eq!(found, expect);
+        }
+
+        #[test]
+        fn versions_agree_on_distances(pairs in vec((-1e3f32..1e3, -1e3f32..1e3), 0..200)) {
+            let (a, b): (Vec<f32>, Vec<f32>) = pairs.into_iter().unzip();
+            prop_assert_eq!(dot(&a, &b), portable::sum_terms(&a, &b, false));
+            prop_assert_eq!(squared_distance(&a, &b), portable::sum_terms(&a, &b, true));
+            let exact: f64 = a.iter().zip(&b).map(|(a, b)| f64::from(a - b).powi(2)).sum();
+            prop_assert!((f64::from(squared_distance(&a, &b)) - exact).abs() <= exact * 1e-5);
         }
 
         #[test]

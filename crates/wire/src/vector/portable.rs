@@ -49,3 +49,30 @@ pub(super) fn histogram(rows: &[Row]) -> [u32; 64] {
     }
     counts
 }
+
+/// The terms of a distance are added in this many separate sums.
+pub(super) const LANES: usize = 32;
+
+pub(super) fn sum_terms(a: &[f32], b: &[f32], is_squared: bool) -> f32 {
+    let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
+    let mut sums = [0.0; LANES];
+    for (a, b) in a.iter().zip(b) {
+        (0..LANES).for_each(|lane| sums[lane] += term(a[lane], b[lane], is_squared));
+    }
+    let folded = |lane: usize| (sums[lane] + sums[lane + 8]) + (sums[lane + 16] + sums[lane + 24]);
+    finish_sum(std::array::from_fn(folded), a_rest, b_rest, is_squared)
+}
+
+/// Adds eight sums, and the terms of the numbers that fill no chunk.
+#[inline(always)]
+pub(super) fn finish_sum(s: [f32; 8], a: &[f32], b: &[f32], is_squared: bool) -> f32 {
+    let sum = ((s[0] + s[4]) + (s[2] + s[6])) + ((s[1] + s[5]) + (s[3] + s[7]));
+    a.iter().zip(b).fold(sum, |sum, (a, b)| sum + term(*a, *b, is_squared))
+}
+
+#[inline(always)]
+fn term(a: f32, b: f32, is_squared: bool) -> f32 {
+    if is_squared { (a - b) * (a - b) } else { a * b }
+}
+
+pub(super) fn prefetch(_: &[f32]) {}

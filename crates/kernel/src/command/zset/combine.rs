@@ -137,9 +137,9 @@ fn sources<'k>(keys: &'k Keyspace, names: &[&[u8]]) -> Result<Vec<Source<'k>>, S
         None => Ok(Source::Nothing),
         Some(Value::Set(set)) => Ok(Source::Set(set)),
         Some(Value::Zset(zset)) => Ok(Source::Zset(zset)),
-        Some(Value::String(_) | Value::List(_) | Value::Hash(_) | Value::Stream(_)) => {
-            Err(Stop::Error(ErrorReply::WRONG_TYPE))
-        }
+        Some(
+            Value::String(_) | Value::List(_) | Value::Hash(_) | Value::Stream(_) | Value::Typed(_),
+        ) => Err(Stop::Error(ErrorReply::WRONG_TYPE)),
     };
     names.iter().map(source).collect()
 }

@@ -21,7 +21,6 @@ use super::super::{Crc64, HEADER_BYTES, RdbError, kind, opcode};
 use super::cursor::{Cursor, Halt};
 use super::dialect::{Dialect, ModuleValue, read_header};
 use super::front::{BEFORE_7_0, OF_SLOT_IMPORT, db_number};
-use super::value;
 
 /// What is wrong with a file, and where.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -76,9 +75,9 @@ const fn with_producers(groups: Part) -> [Part; 15] {
 }
 
 /// What stands behind the key.
-fn parts_of(kind: u8) -> Result<&'static [Part], RdbError> {
-    value::check(kind)?;
-    Ok(match kind {
+fn parts_of(kind: u8) -> &'static [Part] {
+    match kind {
+        kind::MODULE_2 => &[Length, Module],
         kind::LIST | kind::SET | kind::LIST_QUICKLIST => &[Each(&[Text])],
         kind::ZSET => &[Each(&[Text, Score])],
         kind::ZSET_2 => &[Each(&[Text, Bytes(8)])],
@@ -99,7 +98,7 @@ fn parts_of(kind: u8) -> Result<&'static [Part], RdbError> {
         kind::STREAM_4 => const { &with_producers(GROUPS_3) },
         kind::STREAM_5 => const { &with_producers(GROUPS_5) },
         _ => &[Text],
-    })
+    }
 }
 
 /// What is left of a program.
@@ -372,9 +371,7 @@ impl Cutter {
             }
             opcode::KEY_META => return Err(OF_SLOT_IMPORT.into()),
             raw => {
-                let Ok(parts) = parts_of(self.dialect.kind(raw)) else {
-                    return Err(self.dialect.refuse(raw, cursor));
-                };
+                let parts = parts_of(self.dialect.admit(raw, *cursor)?);
                 // The key.
                 self.passage.string(cursor)?;
                 (parts, false)

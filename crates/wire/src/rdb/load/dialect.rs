@@ -3,7 +3,7 @@
 //! Redis and Valkey share the types up to 21 and most opcodes. Beyond that the same number means different things, so what is
 //! unknown is refused where it stands, by its name as far as there is one.
 
-use super::super::{HEADER_BYTES, RdbError, VERSION_OF_VALKEY, kind};
+use super::super::{HEADER_BYTES, RdbError, VERSION_OF_VALKEY, kind, module};
 use super::cursor::{Cursor, Halt};
 
 /// The type of an array of Redis 8.8.
@@ -46,8 +46,24 @@ impl Dialect {
         }
     }
 
-    /// Why the value behind `cursor`, which begins with its key, is not read.
-    pub(super) fn refuse(self, raw: u8, cursor: &mut Cursor<'_>) -> Halt {
+    /// As [`Dialect::kind`], for a record that can be read. `at_key` begins with the key of the record.
+    #[inline]
+    pub(super) fn admit(self, raw: u8, mut at_key: Cursor<'_>) -> Result<u8, Halt> {
+        let (kind, mut ahead) = (self.kind(raw), at_key);
+        let is_read = match kind {
+            kind::MODULE_2 => match ahead.string_head()?.body_bytes() {
+                // A longer key is not waited for here. The reader of the value checks the module.
+                KEY_BYTES_NAMED.. => true,
+                length => ahead.bytes(length).and_then(|_| ahead.length())? == module::JSON,
+            },
+            _ => super::value::check(kind).is_ok(),
+        };
+        if is_read { Ok(kind) } else { Err(self.refuse(raw, &mut at_key)) }
+    }
+
+    /// Why the value after `cursor`, which begins with its key, is not read.
+    #[cold]
+    fn refuse(self, raw: u8, cursor: &mut Cursor<'_>) -> Halt {
         match self.name_value(raw, cursor) {
             Ok(error) => error.into(),
             Err(Halt::CutOff) => Halt::CutOff,
@@ -62,7 +78,9 @@ impl Dialect {
         }
         let key = String::from_utf8_lossy(&cursor.string()?.decode()?).into_owned();
         let what = match (self, raw) {
-            (_, kind::MODULE_2) => format!("a value of the module {}", module(cursor.length()?)),
+            (_, kind::MODULE_2) => {
+                format!("a value of the module {}", module::name(cursor.length()?))
+            }
             (_, kind::MODULE) => "a value of a module".to_owned(),
             (Dialect::Redis, ARRAY) => format!("an array of Redis 8 (type {raw})"),
             (Dialect::Valkey, 23) => format!("a path hash of Valkey 9.2 (type {raw})"),
@@ -73,13 +91,6 @@ impl Dialect {
         };
         Ok(RdbError::Key { key, what })
     }
-}
-
-/// The name of a module: nine characters of six bits, and ten bits of its version.
-pub(super) fn module(id: u64) -> String {
-    const CHARACTERS: &[u8; 64] =
-        b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    (0..9).rev().map(|at| char::from(CHARACTERS[(id >> (10 + 6 * at)) as usize & 0x3f])).collect()
 }
 
 /// What a value in the data of a module is, by the number in front of it.
@@ -93,11 +104,11 @@ pub(super) enum ModuleValue {
 impl ModuleValue {
     pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<ModuleValue, Halt> {
         Ok(match cursor.length()? {
-            0 => ModuleValue::End,
+            module::END => ModuleValue::End,
             1 | 2 => ModuleValue::Length,
             3 => ModuleValue::Bytes(4),
             4 => ModuleValue::Bytes(8),
-            5 => ModuleValue::Text,
+            module::STRING => ModuleValue::Text,
             _ => return Err(RdbError::Malformed("data of a module").into()),
         })
     }

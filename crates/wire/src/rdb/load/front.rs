@@ -15,9 +15,9 @@ use std::mem;
 
 use base::UnixMs;
 
-use super::super::{FIELD_DEADLINES, FIELD_DEADLINES_BYTES, STREAM_PRODUCERS, opcode};
+use super::super::{FIELD_DEADLINES, FIELD_DEADLINES_BYTES, STREAM_PRODUCERS, module, opcode};
 use super::cursor::{Cursor, Halt};
-use super::dialect::{Dialect, ModuleValue, module};
+use super::dialect::{Dialect, ModuleValue};
 use super::stream::Producers;
 use super::value::deadline;
 use super::{MODULE_AUX, RdbError, Seam, Value, VolatileField};
@@ -122,7 +122,7 @@ impl Front {
             opcode::FUNCTION => return Ok(Step::Function(cursor.string()?.decode()?)),
             opcode::FUNCTION_BEFORE_7_0 => return Err(BEFORE_7_0.into()),
             opcode::MODULE_AUX => {
-                let value = module(cursor.length()?).into_bytes();
+                let value = module::name(cursor.length()?).into_bytes();
                 self.module_count = 1;
                 return Ok(Step::Aux { name: MODULE_AUX.as_bytes().to_vec(), value });
             }
@@ -140,10 +140,7 @@ impl Front {
             }
             opcode::KEY_META => return Err(OF_SLOT_IMPORT.into()),
             raw => {
-                let kind = self.dialect.kind(raw);
-                if super::value::check(kind).is_err() {
-                    return Err(self.dialect.refuse(raw, cursor));
-                }
+                let kind = self.dialect.admit(raw, *cursor)?;
                 return Ok(Step::Entry { kind, key: cursor.string()?.borrow()? });
             }
         }

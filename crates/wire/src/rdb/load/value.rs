@@ -8,9 +8,9 @@ use std::mem;
 
 use base::UnixMs;
 
-use super::super::{RdbError, container, kind, legacy};
+use super::super::{RdbError, container, kind, legacy, module};
 use super::cursor::{Cursor, Halt};
-use super::dialect::Dialect;
+use super::dialect::{Dialect, ModuleValue};
 use super::strings::LongString;
 use super::{DEADLINE_MS_MAX, ListNode, Value, VolatileField, score_of, stream};
 use crate::intset::Intset;
@@ -36,7 +36,11 @@ pub(super) enum Shape {
     /// A string that did not arrive as a whole.
     Long(LongString),
     Stream(Box<stream::Parts>),
+    /// The value of a module, as one unit.
+    Module,
 }
+
+const OF_MODULE: RdbError = RdbError::Unsupported("value of a module");
 
 /// Whether values of this type are read.
 pub(super) fn check(kind: u8) -> Result<(), RdbError> {
@@ -48,6 +52,7 @@ enum FormOf {
     Whole,
     Elements,
     Stream,
+    Module,
 }
 
 fn form_of(kind: u8) -> Result<FormOf, RdbError> {
@@ -76,7 +81,8 @@ fn form_of(kind: u8) -> Result<FormOf, RdbError> {
         kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             Ok(FormOf::Stream)
         }
-        kind::MODULE | kind::MODULE_2 => Err(RdbError::Unsupported("value of a module")),
+        kind::MODULE_2 => Ok(FormOf::Module),
+        kind::MODULE => Err(OF_MODULE),
         unknown => Err(RdbError::UnknownType(unknown)),
     }
 }
@@ -87,6 +93,7 @@ impl Shape {
             FormOf::Whole => Shape::Whole { kind },
             FormOf::Elements => Shape::Uncounted { kind },
             FormOf::Stream => Shape::Stream(Box::new(stream::Parts::new(kind))),
+            FormOf::Module => Shape::Module,
         })
     }
 
@@ -152,6 +159,16 @@ impl Shape {
             }
             Shape::Long(string) => Ok(string.read(cursor)?.map(Value::String)),
             Shape::Stream(parts) => Ok(parts.read(cursor)?.map(|s| Value::Stream(Box::new(s)))),
+            Shape::Module => {
+                if cursor.length()? != module::JSON {
+                    return Err(OF_MODULE.into());
+                }
+                let malformed = Err(RdbError::Malformed("JSON document").into());
+                let ModuleValue::Text = ModuleValue::read(cursor)? else { return malformed };
+                let text = cursor.string()?;
+                let ModuleValue::End = ModuleValue::read(cursor)? else { return malformed };
+                Ok(Some(Value::Json(text.decode()?)))
+            }
         }
     }
 }
@@ -299,6 +316,7 @@ fn element(
         | Value::SetListpack(_)
         | Value::HashListpack(_)
         | Value::ZsetListpack(_)
+        | Value::Json(_)
         | Value::Stream(_) => unreachable!("empty_value makes values with elements"),
     }
     Ok(())

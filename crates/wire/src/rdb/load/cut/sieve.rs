@@ -1,4 +1,5 @@
-//! Copies a file without its arrays and values of modules. Other unknown types are refused, because their length is unknown.
+//! Copies a file without its arrays, and without the values of modules other than JSON.
+//! Other unknown types are refused, because their length is unknown.
 //!
 //! Invariant: the copy gets its checksum only after the checksum of the original was found to be right.
 

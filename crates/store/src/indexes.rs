@@ -1,0 +1,110 @@
+//! The definitions of the search indexes of a database, and the keys that each index must read again.
+//!
+//! A definition is data, like a library of functions. The contents of an index are derived: the crate `search` keeps them.
+//!
+//! Invariants
+//! - No two definitions of a process have the same serial, so a store that replaces another store never looks unchanged.
+//! - After [`Store::watch`], each change of a key with one of the prefixes is noted until the key is taken.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use wire::effect::{Aspect, Effect, Scope};
+
+use crate::Store;
+
+static SERIALS: AtomicU64 = AtomicU64::new(1);
+
+/// The definitions of one database, by name.
+pub type Indexes = BTreeMap<Box<[u8]>, Definition>;
+
+#[derive(Debug)]
+pub struct Definition {
+    /// As in [`Effect::IndexSet`].
+    pub bytes: Box<[u8]>,
+    pub serial: u64,
+    prefixes: Vec<Vec<u8>>,
+    changed: BTreeSet<Box<[u8]>>,
+}
+
+impl Definition {
+    /// The noted keys.
+    pub fn changed(&self) -> &BTreeSet<Box<[u8]>> {
+        &self.changed
+    }
+}
+
+impl Store {
+    /// Changes whenever a definition is set, removed, or moved to another database. 0: there is no definition.
+    #[inline]
+    pub fn indexes_version(&self) -> u64 {
+        self.indexes_version
+    }
+
+    #[inline]
+    pub(crate) fn has_indexes(&self) -> bool {
+        self.indexes_version != 0
+    }
+
+    /// All definitions, each with its database and name.
+    pub fn indexes(&self) -> impl Iterator<Item = (u16, &[u8], &Definition)> {
+        (0..).zip(&self.dbs).flat_map(|(number, db)| {
+            db.indexes.iter().map(move |(name, definition)| (number, &**name, definition))
+        })
+    }
+
+    /// Notes the changes of keys with these prefixes from now on. Like the access clocks, such notes are no part of the data.
+    pub fn watch(&mut self, db: u16, name: &[u8], prefixes: Vec<Vec<u8>>) {
+        if let Some(definition) = self.dbs[usize::from(db)].indexes.get_mut(name) {
+            definition.prefixes = prefixes;
+        }
+    }
+
+    /// Removes one noted key.
+    pub fn take_changed(&mut self, db: u16, name: &[u8]) -> Option<Box<[u8]>> {
+        self.dbs[usize::from(db)].indexes.get_mut(name)?.changed.pop_first()
+    }
+
+    /// Sets or removes a definition. Returns whether the name had a definition.
+    pub(crate) fn define_index(&mut self, db: u16, name: &[u8], bytes: Option<&[u8]>) -> bool {
+        let indexes = &mut self.dbs[usize::from(db)].indexes;
+        let old = match bytes {
+            None => indexes.remove(name),
+            Some(bytes) => {
+                let (bytes, serial) = (bytes.into(), SERIALS.fetch_add(1, Ordering::Relaxed));
+                let (prefixes, changed) = Default::default();
+                indexes.insert(name.into(), Definition { bytes, serial, prefixes, changed })
+            }
+        };
+        self.renew_indexes_version();
+        let effort = old.as_ref().map(|old| old.changed.len());
+        self.env.graveyard.discard(old, effort.unwrap_or(0));
+        effort.is_some()
+    }
+
+    pub(crate) fn renew_indexes_version(&mut self) {
+        let has_any = self.indexes().next().is_some();
+        self.indexes_version = if has_any { SERIALS.fetch_add(1, Ordering::Relaxed) } else { 0 };
+    }
+}
+
+/// Notes the keys of an effect.
+#[inline(never)]
+pub(crate) fn note(store: &mut Store, db: u16, effect: &Effect<'_>) {
+    match effect.scope() {
+        Scope::Key(key, Aspect::Value | Aspect::AwaitedValue) => note_key(store, db, key),
+        Scope::Transfer { from, to, to_db, .. } => {
+            note_key(store, db, from);
+            note_key(store, to_db.unwrap_or(db), to);
+        }
+        _ => {}
+    }
+}
+
+pub(crate) fn note_key(store: &mut Store, db: u16, key: &[u8]) {
+    for index in store.dbs[usize::from(db)].indexes.values_mut() {
+        if index.prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+            index.changed.insert(key.into());
+        }
+    }
+}
