@@ -62,6 +62,7 @@ pub struct KeyInfo {
 ///
 /// With `find=BYTES` the page has only elements that contain these bytes; for a string, the next match with its context.
 /// Such a page may be empty and still have a cursor. `newest=true` reads a stream from its end.
+/// `path` names the value in a JSON document whose members or elements are listed.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ValuePage {
     #[serde(flatten)]
@@ -120,6 +121,23 @@ pub enum Items {
     /// By score.
     Zset(Vec<ScoredItem>),
     Stream(Vec<StreamItem>),
+    /// The members or elements of the value at `path`, or that value itself if it is neither an object nor an array.
+    Json(Vec<JsonItem>),
+}
+
+/// A value in a JSON document.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct JsonItem {
+    /// The name of a member, or the index of an element.
+    pub name: String,
+    /// The JSONPath of the value.
+    pub path: String,
+    /// As JSON.TYPE says it.
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub memory_bytes: u64,
+    /// JSON text. A large value has no text here: ask for its `path`.
+    pub value: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

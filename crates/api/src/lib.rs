@@ -73,8 +73,8 @@ pub use backup::{
 };
 pub use browse::{
     Bytes, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest, CutItem,
-    DeleteKeys, FindPrefixes, HashItem, Items, KeyInfo, KeyPage, KeysDeleted, ListItem, Prefix,
-    Prefixes, Reply, ScoredItem, SlowCommand, StreamGroup, StreamItem, ValuePage,
+    DeleteKeys, FindPrefixes, HashItem, Items, JsonItem, KeyInfo, KeyPage, KeysDeleted, ListItem,
+    Prefix, Prefixes, Reply, ScoredItem, SlowCommand, StreamGroup, StreamItem, ValuePage,
 };
 pub use drill::{
     CutObstacle, CutReport, CutResult, DrillKind, DrillOrder, DrillPlan, DrillRequest, NetworkCut,

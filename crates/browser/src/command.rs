@@ -14,7 +14,7 @@ use api::{
 use base::number::{parse_cursor, parse_i64};
 use base::text::size;
 use base::{ShardId, Slot};
-use catalog::routing::{ACROSS_SHARDS, Routing, routing};
+use catalog::routing::{ACROSS_SHARDS, Routing, SearchRound, routing};
 use catalog::{Args, COMMANDS, Category, CommandSpec, Flag, Syntax, block_at, wait_ms};
 use wire::resp::request::Span;
 use wire::resp::response::Response;
@@ -250,6 +250,9 @@ async fn send(client: &InstanceClient, typed: &TypedCommand) -> Result<(String, 
             Selector::Shard(*first)
         }
         (None, [only]) => Selector::Shard(*only),
+        (None, _) if typed.spec.is(catalog::Property::Searches) => {
+            return search(client, typed).await;
+        }
         (None, _) => return send_to_all_shards(client, typed).await,
     };
     let received = send_to_shard(client, typed, selector, typed.batch()).await?;
@@ -315,6 +318,49 @@ async fn send_to_all_shards(
         replies.push((shard.to_string(), received.first()));
     }
     Ok((nodes.join(", "), merged(typed.spec, replies)))
+}
+
+/// Asks the shards in the rounds of a proxy: see [`SearchRound`].
+async fn search(
+    client: &InstanceClient,
+    typed: &TypedCommand,
+) -> Result<(String, Reply), ApiError> {
+    let (shards, mut messages) = (client.shards()?, Vec::new());
+    let ask = |shard: ShardId, round: SearchRound, messages: &[Vec<u8>]| {
+        let count = messages.len().to_string();
+        let rest = messages.iter().chain(&typed.words[1..]).map(Vec::as_slice);
+        let words = Vec::from_iter(
+            [&typed.words[0], round.marker(), count.as_bytes()].into_iter().chain(rest),
+        );
+        send_to_shard(client, typed, Selector::Shard(shard), Batch::of(&words))
+    };
+    for _ in ["counts", "parts"] {
+        let (mut answers, mut has_parts) = (Vec::new(), true);
+        for shard in &shards {
+            let received = ask(*shard, SearchRound::Part, &messages).await?;
+            if received.is_cut {
+                return Err(invalid(
+                    "the answer of a shard is too large. Ask for fewer documents or fields"
+                        .to_owned(),
+                ));
+            }
+            let node = received.node.to_string();
+            match received.first() {
+                Response::Bulk(part) => answers.push(part),
+                Response::Array(counts) => {
+                    answers.extend(counts.iter().filter_map(Response::as_bytes).map(Vec::from));
+                    has_parts = false;
+                }
+                error => return Ok((node, shown(error))),
+            }
+        }
+        messages = answers;
+        if has_parts {
+            break;
+        }
+    }
+    let received = ask(shards[0], SearchRound::Finish, &messages).await?;
+    Ok((received.node.to_string(), shown(received.first())))
 }
 
 /// Sends a batch to one shard. A write also waits for the replicas.

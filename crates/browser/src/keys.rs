@@ -34,7 +34,7 @@ const INFO_KEYS_MAX: usize = 50;
 const LIMIT_MAX: usize = 1000;
 
 /// The types that `type` can name.
-const KINDS: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
+const KINDS: [&str; 7] = ["string", "list", "set", "zset", "hash", "stream", "ReJSON-RL"];
 
 /// A search for keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -41,7 +41,7 @@ const MASTERS: &str = "the config servers choose the masters: `pollux instance f
 const SLOTS: &str = "the config servers decide about nodes and slots: `pollux instance scale NAME`";
 const REPLICAS: &str = "it is for replicas. `pollux instance create NEW --from redis://HOST:PORT` makes an instance that follows a server";
 const MIGRATE: &str = "the node would connect to another server. Use DUMP here and RESTORE there";
-const MODULES: &str = "there are no modules";
+const MODULES: &str = "no module can be loaded. JSON and search are built in";
 
 pub(crate) fn right(spec: &CommandSpec) -> Right {
     if let Some(text) = instead(spec.name) {
@@ -49,7 +49,7 @@ pub(crate) fn right(spec: &CommandSpec) -> Right {
     }
     let role = role(spec);
     match spec.name {
-        "client|pause" | "flushall" | "flushdb" | "function|flush" | "swapdb" => {
+        "client|pause" | "flushall" | "flushdb" | "ft.dropindex" | "function|flush" | "swapdb" => {
             Right::Confirmed(role)
         }
         _ => Right::Since(role),
@@ -193,7 +193,10 @@ mod tests {
              xgroup|help xinfo xinfo|consumers xinfo|groups xinfo|help xinfo|stream xlen xpending \
              xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore \
              zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex \
-             zrevrangebyscore zrevrank zscan zscore zunion",
+             zrevrangebyscore zrevrank zscan zscore zunion \
+             ft._list ft.aggregate ft.cursor ft.cursor|del ft.cursor|read ft.info ft.search \
+             ft.tagvals json.arrindex json.arrlen json.debug json.debug|help json.debug|memory \
+             json.get json.mget json.objkeys json.objlen json.resp json.strlen json.type",
         ),
         (
             "operator",
@@ -210,7 +213,11 @@ mod tests {
              xadd xautoclaim xcfgset xclaim xdel xdelex xgroup|create xgroup|createconsumer \
              xgroup|delconsumer xgroup|destroy xgroup|setid xidmprecord xnack xreadgroup xsetid \
              xtrim zadd zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore zrem \
-             zremrangebylex zremrangebyrank zremrangebyscore zunionstore",
+             zremrangebylex zremrangebyrank zremrangebyscore zunionstore \
+             ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.create json.arrappend \
+             json.arrinsert json.arrpop json.arrtrim json.clear json.del json.forget json.merge \
+             json.mset json.numincrby json.nummultby json.numpowby json.set json.strappend \
+             json.toggle",
         ),
         (
             "administrator",
@@ -219,7 +226,7 @@ mod tests {
              commandlog|reset config|resetstat config|rewrite config|set hotkeys|reset \
              hotkeys|start hotkeys|stop latency|reset save slowlog|reset",
         ),
-        ("confirmed operator", "flushall flushdb function|flush swapdb"),
+        ("confirmed operator", "flushall flushdb ft.dropindex function|flush swapdb"),
         ("confirmed administrator", "client|pause"),
         (
             "nobody",

@@ -6,8 +6,11 @@
 //! | list, sorted set | LRANGE, ZRANGE | a place in it |
 //! | hash, set | HSCAN, SSCAN | that of the scan |
 //! | stream | XRANGE, XREVRANGE | the last ID |
+//! | JSON document | JSON.OBJKEYS, and JSON.GET of small values | a place in an object or an array |
 //!
 //! A search reads the same pages and filters them here, so each step costs a node no more than a page does.
+
+mod json;
 
 use std::time::{Duration, Instant};
 
@@ -49,6 +52,8 @@ pub struct Part {
     pub find: Vec<u8>,
     /// Whether a stream is read from its end.
     pub is_newest_first: bool,
+    /// The value in a JSON document. Empty: the root.
+    pub path: String,
 }
 
 pub async fn page(client: &InstanceClient, part: &Part) -> Result<ValuePage, ApiError> {
@@ -78,14 +83,19 @@ pub async fn page(client: &InstanceClient, part: &Part) -> Result<ValuePage, Api
         "set" => b"SCARD",
         "zset" => b"ZCARD",
         "hash" => b"HLEN",
-        _ => b"XLEN",
+        "stream" => b"XLEN",
+        _ => b"",
     };
-    let length = number(&reader.send(&Batch::of(&[length, key])).await?.first());
+    let (length, container) = match length {
+        b"" => reader.container().await.map(|it| (it.length, Some(it)))?,
+        command => (number(&reader.send(&Batch::of(&[command, key])).await?.first()), None),
+    };
     let has_groups = found.kind == "stream" && part.cursor.is_empty();
     let groups = if has_groups { reader.groups().await? } else { Vec::new() };
     let (begun, mut scanned) = (Instant::now(), 0);
     loop {
         let mut read = match found.kind.as_str() {
+            _ if let Some(container) = &container => reader.json(container).await?,
             "string" => reader.string(length).await?,
             "list" => reader.list(length).await?,
             "set" => reader.set().await?,
@@ -131,6 +141,12 @@ impl Read {
             Items::Zset(items) => retain(items, cut, |item| has(&item.member)),
             Items::Stream(items) => retain(items, cut, |item| {
                 has(&Bytes::of(item.id.as_bytes())) || item.fields.iter().any(pair_has)
+            }),
+            Items::Json(items) => retain(items, cut, |item| {
+                [&item.name]
+                    .into_iter()
+                    .chain(&item.value)
+                    .any(|text| has(&Bytes::of(text.as_bytes())))
             }),
         };
         (count, find.is_empty() || kept > 0)

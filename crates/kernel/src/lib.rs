@@ -75,6 +75,7 @@ mod removals;
 pub mod replicate;
 pub mod script;
 mod scrub;
+mod searches;
 mod sharding;
 pub mod slowlog;
 pub mod stats;

@@ -49,6 +49,7 @@ use crate::regions::Regions;
 use crate::removals::Removals;
 use crate::replicate::{NO_REPLICAS, Replication};
 use crate::script::{SandboxOptions, Scripts};
+use crate::searches::Searches;
 use crate::sharding::Sharding;
 use crate::surroundings::Surroundings;
 use crate::top_keys::TopKeys;
@@ -93,6 +94,7 @@ pub struct Node {
     pub(crate) defrag: Defrag,
     /// Which keys are used most, and which are largest.
     pub(crate) top_keys: TopKeys,
+    pub(crate) searches: Searches,
     /// Recent commands that removed many keys at once.
     pub(crate) removals: Removals,
     pub(crate) metrics: Metrics,
@@ -135,6 +137,7 @@ impl Node {
             eviction: Eviction::default(),
             defrag: Defrag::default(),
             top_keys: TopKeys::default(),
+            searches: Searches::default(),
             removals: Removals::default(),
             metrics: Metrics::new(monotonic_clock()),
             is_error_counted: false,

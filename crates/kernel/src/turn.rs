@@ -193,7 +193,10 @@ impl Executor {
                 Some(_) => self.parts_due.since(tick),
                 None => self.patience_of_parts(tick),
             };
-            beat.min(recall).min(parts).min(self.node.defrag.patience(awake_clock))
+            beat.min(recall)
+                .min(parts)
+                .min(self.node.defrag.patience(awake_clock))
+                .min(self.node.searches.patience())
         }
     }
 
@@ -709,6 +712,9 @@ impl Executor {
         }
         self.expire();
         self.node.defrag.step(&mut self.node.env, self.keys.store_mut());
+        if !self.node.searches.is_unused(&self.keys) {
+            self.tend_searches();
+        }
         let mut cx = self.context();
         cx.make_room();
         // Effects from the master, or a key that was removed without a command, may unblock waiting clients.

@@ -32,6 +32,7 @@ pub const VALUE: Call<(), ValuePage> =
         query::LIMIT,
         query::FIND,
         query::NEWEST,
+        query::PATH,
     ]);
 /// A command that writes adds its own entry to the audit log.
 pub const COMMAND: Call<CommandRequest, CommandAnswer> =

@@ -72,6 +72,8 @@ pub(super) const MATCH: Parameter = text("match", "Only keys that match this pat
 pub(super) const NAMES: Parameter = text("names", "Names of metrics, separated by commas.");
 pub(super) const NEWEST: Parameter =
     boolean("newest", "`true`: read a stream from its newest entry.");
+pub(super) const PATH: Parameter =
+    text("path", "The JSONPath of one value in a JSON document. The default is `$`.");
 pub(super) const NOW: Parameter = boolean(
     "now",
     "`true`: remove the data for good, also the data of an instance that was deleted before. The name is free when the \

@@ -43,6 +43,13 @@ export const PAGES = [
     load: () => import("./pages/data.js"),
   },
   {
+    path: "/instances/{name}/indexes",
+    title: "Indexes",
+    tab: "Indexes",
+    only: DATA,
+    load: () => import("./pages/indexes.js"),
+  },
+  {
     path: "/instances/{name}/commands",
     title: "Command line",
     tab: "Command line",

@@ -64,11 +64,12 @@ async fn value(
     RawQuery(query): RawQuery,
 ) -> Result<Json<ValuePage>, Failure> {
     let query = Query::parse(query.as_deref())?
-        .only(&["db", "key", "cursor", "limit", "find", "newest"])?;
+        .only(&["db", "key", "cursor", "limit", "find", "newest", "path"])?;
     let part = Part {
         db: query.value("db", 0)?,
         key: query.bytes("key").unwrap_or_default().to_vec(),
         find: query.bytes("find").unwrap_or_default().to_vec(),
+        path: query.text("path")?.to_owned(),
         is_newest_first: query.value("newest", false)?,
         cursor: query.text("cursor")?.to_owned(),
         limit: query.value("limit", LIMIT_DEFAULT)?,

@@ -14,7 +14,6 @@
 //!   before it changes one: an error leaves the data as it was.
 //! - A handler that stops with an error or to block has written no reply; the shell writes it.
 
-mod absent;
 mod acl;
 mod bitmap;
 mod bounds;
@@ -45,6 +44,7 @@ mod lcs;
 mod list;
 pub mod memory;
 mod migrate;
+mod module;
 mod object;
 mod peek;
 mod psync;
@@ -52,6 +52,7 @@ pub mod pubsub;
 pub mod replication;
 mod scan;
 mod script;
+mod search;
 pub mod server;
 mod set;
 pub mod slowlog;

@@ -10,7 +10,6 @@ use super::{Args, Binding, Handler, Queued};
 
 /// All command files.
 const FILES: &[&[Binding]] = &[
-    super::absent::COMMANDS,
     super::acl::COMMANDS,
     super::bitmap::COMMANDS,
     super::client::COMMANDS,
@@ -34,11 +33,13 @@ const FILES: &[&[Binding]] = &[
     super::list::COMMANDS,
     super::memory::COMMANDS,
     super::migrate::COMMANDS,
+    super::module::COMMANDS,
     super::object::COMMANDS,
     super::psync::COMMANDS,
     super::pubsub::COMMANDS,
     super::replication::COMMANDS,
     super::script::COMMANDS,
+    super::search::COMMANDS,
     super::server::COMMANDS,
     super::set::COMMANDS,
     super::slowlog::COMMANDS,

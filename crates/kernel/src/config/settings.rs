@@ -112,6 +112,9 @@ pub struct Settings {
     pub has_atomic_transactions: bool,
     /// `enable-json`
     pub is_json_enabled: bool,
+    /// `enable-search`
+    pub is_search_enabled: bool,
+    pub search_timeout_ms: u64,
     pub keep_together: base::KeyGroups,
     /// `None`: `auto`.
     pub redis_version: Option<RedisVersion>,
@@ -479,6 +482,8 @@ impl Settings {
             latency_tracking: values.is_on("latency-tracking"),
             busy_reply_threshold_ms: values.number("busy-reply-threshold"),
             is_json_enabled: values.is_on("enable-json"),
+            is_search_enabled: values.is_on("enable-search"),
+            search_timeout_ms: values.number("search-timeout"),
             has_atomic_transactions: values.text("cross-slot-transactions") == "atomic",
             keep_together: values.key_groups(),
             lua_memory_limit: values.number("lua-memory-limit"),

@@ -6,7 +6,7 @@
 //!   CRLF between sections
 //! ```
 //!
-//! A field of something that this program does not have (forks, Lua, modules) is there with the value of
+//! A field of something that this program does not have (such as forks) is there with the value of
 //! a Redis that does not use it.
 
 mod memory;
@@ -33,6 +33,9 @@ use crate::process;
 use crate::stats::{CommandStats, Stats};
 use crate::stop::Awaited;
 
+/// The version of JSON and search that clients are told: that of the modules in Redis 8.0.
+pub(crate) const MODULE_VERSION: i64 = 80_000;
+
 /// A title, and the function that writes the fields.
 type Section = (&'static str, fn(&mut Fields, &NodeContext<'_>));
 
@@ -48,7 +51,12 @@ const SECTIONS: &[Section] = &[
     ("Replication", replication),
     ("CPU", |out, _| cpu(out)),
     ("Hotkeys", hotkeys),
-    ("Modules", |_, _| {}),
+    ("Modules", |out, cx| {
+        for name in cx.command.keys.modules() {
+            let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
+            out.field("module", format_args!("name={name},ver={MODULE_VERSION},{rest}"));
+        }
+    }),
     ("Commandstats", |out, cx| commandstats(out, &cx.node.env.counters)),
     ("Errorstats", |out, cx| errorstats(out, &cx.node.env.counters)),
     ("Latencystats", |out, cx| {

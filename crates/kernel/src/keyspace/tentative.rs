@@ -11,6 +11,8 @@
 
 mod kept;
 
+pub(super) use kept::MARK as HIDDEN_MARK;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
 

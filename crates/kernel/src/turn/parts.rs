@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use base::Tick;
 use binlog::OpenError;
+use catalog::Group;
 use net::Token;
 
 use super::Executor;
-use crate::clock::monotonic_clock;
+use crate::clock::{awake_clock, monotonic_clock};
 use crate::execute::ExecutionContext;
 use crate::interop::source::serve;
-use crate::scrub;
 use crate::stop::TimeoutReply;
 use crate::tracking::Current;
+use crate::{scrub, searches};
 
 /// Between two looks at the disk for clients that wait for the disk (WAITAOF).
 const DISK_PATIENCE: Duration = Duration::from_millis(10);
@@ -115,6 +116,32 @@ impl Executor {
         for token in over {
             self.context().end_wait(token, None);
         }
+    }
+
+    /// Runs the parked queries again that can go on, and then gives the indexes their slice.
+    #[inline(never)]
+    pub(super) fn tend_searches(&mut self) {
+        if !self.node.searches.waits.is_empty() {
+            let clients = &self.node.front.clients;
+            self.node.searches.waits.retain(|token, wait| {
+                let session = clients.get(*token).filter(|session| session.id == wait.client);
+                session
+                    .and_then(|it| it.blocked.as_ref())
+                    .is_some_and(|it| it.command.spec.group == Group::Search)
+            });
+            let begin = awake_clock();
+            for token in self.node.searches.ready(begin) {
+                self.node.searches.resumed = self.node.searches.waits.remove(&token);
+                self.context().rerun(token);
+                // A lock of a transaction may have kept the command from running.
+                let unused = self.node.searches.resumed.take();
+                self.node.searches.waits.extend(unused.map(|wait| (token, wait)));
+                if awake_clock().since(begin) >= searches::SLICE {
+                    break;
+                }
+            }
+        }
+        self.node.searches.step(&self.node.env, &mut self.keys);
     }
 
     /// Closes every client without its pending replies if the lease has run out: reads may be outdated, and writes may be lost.

@@ -59,6 +59,8 @@ pub(crate) struct PartOptions {
 pub(crate) enum Plan {
     /// A command over several shards.
     Split(SplitCommand),
+    /// A search over several shards. The request begins again if slots have moved between its parts.
+    Search { split: SplitCommand, request: Vec<u8>, since_ms: u64, is_over: bool },
     /// A command that each shard must answer.
     AllShards(Box<AllShards>),
     /// All replies except the first, which is the reply to CLIENT CACHING.
@@ -94,7 +96,7 @@ pub(crate) enum Plan {
 impl Plan {
     pub(crate) fn next(&mut self, replies: Vec<Vec<u8>>) -> Next {
         match self {
-            Plan::Split(split) => split.next(replies),
+            Plan::Split(split) | Plan::Search { split, .. } => split.next(replies),
             Plan::AllShards(command) => command.finish(),
             Plan::SkipFirst => {
                 let replies = replies.concat();

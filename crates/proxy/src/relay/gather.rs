@@ -3,6 +3,7 @@
 use std::mem;
 
 use base::{NodeId, Slot};
+use catalog::routing::PARTS_DO_NOT_FIT;
 use catalog::{Args, CommandSpec};
 use net::Token;
 use protocol::proxied::Census;
@@ -50,6 +51,12 @@ impl Relay {
                     && options.dedicated_to.is_none();
                 let plan = match needs_all && split.needs_each_shard() {
                     true => all_shards::plan(split, &mut parts, &self.env, &self.router),
+                    false if split::searches(spec, &request.args) => Plan::Search {
+                        split,
+                        request: request.bytes.to_vec(),
+                        since_ms: options.since_ms,
+                        is_over: false,
+                    },
                     false => Plan::Split(split),
                 };
                 self.gather(Answer { to, profile, options, plan }, parts);
@@ -209,6 +216,13 @@ impl Relay {
             if let Plan::Move { .. } = answer.plan {
                 return self.continue_move(answer, &replies.concat());
             }
+            if let Plan::Search { request, since_ms, is_over: true, .. } = answer.plan {
+                return self.search_again(
+                    (answer.to, answer.profile),
+                    PartOptions { since_ms, ..answer.options },
+                    &request,
+                );
+            }
             let mut more = Vec::new();
             if let Plan::AllShards(command) = &mut answer.plan {
                 command.take(mem::take(&mut replies));
@@ -229,6 +243,16 @@ impl Relay {
                 {
                     self.end_handover_step(&answer, reply)
                 }
+                Next::Reply(reply)
+                    if let Plan::Search { since_ms, is_over, .. } = &mut answer.plan
+                        && reply
+                            .get(1..)
+                            .is_some_and(|text| text.starts_with(PARTS_DO_NOT_FIT.as_bytes()))
+                        && self.env.now_ms - *since_ms < PATIENCE_MS =>
+                {
+                    *is_over = true;
+                    return self.await_routes(answer);
+                }
                 Next::Reply(reply) => reply,
             };
             self.profiles.release(answer.profile);
@@ -240,6 +264,19 @@ impl Relay {
             }
             gather = above;
         }
+    }
+
+    #[cold]
+    fn search_again(
+        &mut self,
+        (to, profile): (Recipient, ProfileId),
+        options: PartOptions,
+        bytes: &[u8],
+    ) {
+        let command = parse_commands(bytes).swap_remove(0);
+        let spec = command.spec.expect("the command has run before");
+        self.divide(to, profile, options, spec, &Request { args: command.args(), bytes });
+        self.profiles.release(profile);
     }
 
     /// Applies [`Plan::Interrupted`] or [`Plan::OkOrClose`] to the client. Returns the bytes that the client gets.

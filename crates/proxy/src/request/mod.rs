@@ -5,7 +5,7 @@
 pub(crate) mod clients_reply;
 pub(crate) mod refusal;
 
-use catalog::{Args, Category, CommandSpec, block_at};
+use catalog::{Args, Category, CommandSpec, Group, block_at};
 use refusal::{Refusal, refusal};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
@@ -112,7 +112,10 @@ pub(crate) fn refusal_among(replies: &[u8], request: &[u8]) -> Option<Refusal> {
 
 /// Whether the command may block. XREAD and XREADGROUP block only with BLOCK.
 pub(crate) fn may_wait(spec: &CommandSpec, args: &Args<'_>) -> bool {
-    !reads_streams(spec) || block_at(args).is_some()
+    match spec.group {
+        Group::Search => crate::split::searches(spec, args),
+        _ => !reads_streams(spec) || block_at(args).is_some(),
+    }
 }
 
 /// The reply of a blocking command after its timeout. The proxy uses this when no node can give the reply.

@@ -81,13 +81,14 @@ fn dispatch(spec: &CommandSpec) -> Dispatch {
     }
 }
 
-/// Whether other requests must not queue after the command, because it may wait for an event, for other nodes or for a disk.
+/// Whether other requests must not queue after the command, because it may wait for an event, for other nodes, a disk or an index.
 /// SCRIPT KILL counts too: it must not queue after the script that it is to end.
 pub(crate) fn may_take_long(spec: &CommandSpec) -> bool {
     spec.has(Flag::Admin)
         || spec.has(Flag::Blocking)
         || spec.has(Flag::AllowBusy)
-        || matches!(spec.name, "wait" | "waitaof")
+        || spec.is(Property::Searches)
+        || matches!(spec.name, "ft.dropindex" | "wait" | "waitaof")
 }
 
 /// Whether the command may be carried out twice, as it changes nothing.
@@ -108,7 +109,7 @@ fn is_question(spec: &CommandSpec) -> bool {
 pub(crate) fn takes_one_round(spec: &CommandSpec) -> bool {
     let is_plain_write =
         matches!(spec.name, "del" | "flushall" | "flushdb" | "mset" | "msetex" | "unlink");
-    !spec.has(Flag::Write) || is_plain_write
+    !spec.has(Flag::Write) && !spec.is(Property::Searches) || is_plain_write
 }
 
 /// Where the keys of a command are.

@@ -1,7 +1,7 @@
 //! Commands that all shards carry out.
 
 use base::number::parse_i64;
-use catalog::{Args, CommandSpec};
+use catalog::{Args, CommandSpec, Group};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::merge::Merge;
@@ -26,7 +26,10 @@ pub(super) fn begin(
         "info" => Combiner::Info(String::new()),
         "memory|stats" => Combiner::MemoryStats,
         "keys" => Combiner::Merge(Merge::Join),
-        "pubsub|channels" | "pubsub|shardchannels" => Combiner::Merge(Merge::Distinct),
+        "ft._list" | "pubsub|channels" | "pubsub|shardchannels" => Combiner::Merge(Merge::Distinct),
+        // The shard that has written the first rows has the cursor.
+        "ft.cursor|del" | "ft.cursor|read" => Combiner::Merge(Merge::OneSuccess),
+        _ if spec.group == Group::Search => Combiner::Merge(Merge::Completes),
         "commandlog|len" | "dbsize" | "latency|reset" | "slowlog|len" => {
             Combiner::Merge(Merge::Sum)
         }

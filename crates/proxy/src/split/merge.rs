@@ -14,6 +14,8 @@ pub(super) enum Merge {
     First,
     /// A script runs at one shard, and the others refuse to kill it.
     OneSuccess,
+    /// A change of a search index. Some shards may have the change already, from an earlier try or from a move of slots.
+    Completes,
     /// The sum of the numbers at each place; texts stay.
     Sum,
     /// The least of the numbers at each place.
@@ -45,6 +47,19 @@ impl Merge {
                 let but = |start: &[u8]| replies.iter().find(|bytes| !bytes.starts_with(start));
                 // Why a running script cannot be killed says more than that none runs elsewhere.
                 let told = but(b"-").or_else(|| but(b"-NOTBUSY")).or(replies.first());
+                reply.buffer().extend_from_slice(told.ok_or(UNEXPECTED)?);
+            }
+            Merge::Completes => {
+                let errors =
+                    ["Index already exists", "Unknown Index name", "Alias ", "ERR Duplicate field"];
+                let is_done = |reply: &&Vec<u8>| {
+                    errors.iter().any(|error| reply[1..].starts_with(error.as_bytes()))
+                };
+                let failure =
+                    replies.iter().find(|reply| reply.starts_with(b"-") && !is_done(reply));
+                let told = failure
+                    .or(replies.iter().find(|reply| reply.starts_with(b"+")))
+                    .or(replies.first());
                 reply.buffer().extend_from_slice(told.ok_or(UNEXPECTED)?);
             }
             Merge::Sum => join_numbers(replies, reply, i64::saturating_add)?,

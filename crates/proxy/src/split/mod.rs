@@ -24,6 +24,7 @@ mod raw;
 mod reports;
 mod scan;
 mod scored;
+mod search;
 mod sets;
 mod sketches;
 mod streams;
@@ -37,6 +38,7 @@ use merge::Merge;
 use reports::Report;
 use scan::RandomKey;
 use scored::Scored;
+use search::Search;
 use sets::Sets;
 use sketches::Sketches;
 use streams::Streams;
@@ -51,6 +53,7 @@ pub(crate) const KEY_EVENTS: &[u8] = b"__key";
 
 pub(crate) use from_end::FromEnd;
 pub(crate) use raw::Raw;
+pub(crate) use search::has_rounds as searches;
 pub(crate) use streams::reads_streams;
 
 /// Whether a shard says that it has nothing for a client.
@@ -144,6 +147,7 @@ enum Combiner {
     MemoryStats,
     Report(Report),
     Streams(Streams),
+    Search(Box<Search>),
 }
 
 /// The parts of a round, and what becomes of their replies.
@@ -164,6 +168,8 @@ pub(crate) fn begin(
     }
     let (combiner, parts) = if reads_streams(spec) {
         streams::begin(spec, args, shards)?
+    } else if searches(spec, args) {
+        search::begin(spec, args, shards)
     } else if routing(spec) == Routing::Split {
         keys::begin(spec, args, shards)?
     } else {
@@ -194,9 +200,13 @@ impl SplitCommand {
         }
     }
 
-    /// Whether a command of the class `AllShards` needs an answer of each shard. SCAN and INFO KEY ask one.
+    /// Whether a command of the class `AllShards` needs an answer of each shard. SCAN and INFO KEY ask one, and a search
+    /// checks its parts by itself.
     pub(crate) fn needs_each_shard(&self) -> bool {
-        !matches!(self.combiner, Combiner::Pass | Combiner::Scan | Combiner::Confirm(_))
+        !matches!(
+            self.combiner,
+            Combiner::Pass | Combiner::Scan | Combiner::Confirm(_) | Combiner::Search(_)
+        )
     }
 
     /// Whether a shard has answered INFO before it had all of its data.
@@ -251,6 +261,7 @@ impl Combiner {
             Combiner::Sets(sets) => return sets.answer(replies, reply),
             Combiner::Scored(sets) => return sets.answer(replies, reply),
             Combiner::Sketches(sketches) => return sketches.answer(replies, reply),
+            Combiner::Search(search) => return search.answer(replies),
             Combiner::Scan => scan::write(replies, reply)?,
             Combiner::RandomKey(draw) => draw.write(replies, reply)?,
             Combiner::Info(page) => info::write(replies, &page, reply)?,

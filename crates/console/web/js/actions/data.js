@@ -205,6 +205,7 @@ const KINDS = [
   ["set", "Set", (key, value) => ["SADD", key, value]],
   ["zset", "Sorted set", (key, value, score) => ["ZADD", key, score, value]],
   ["stream", "Stream", (key, value, field) => ["XADD", key, "*", field, value]],
+  ["ReJSON-RL", "JSON document", (key, value) => ["JSON.SET", key, "$", value, "NX"]],
 ];
 
 /**

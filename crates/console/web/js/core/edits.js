@@ -63,3 +63,14 @@ export const changeField = (key, field, shown, next) =>
     shown,
     next,
   );
+
+/** The value at the path ARGV[1] has the text ARGV[2]. */
+const SAME_JSON = "if redis.call('JSON.GET', KEYS[1], ARGV[1]) ~= '[' .. ARGV[2] .. ']' then return 0 end";
+
+/** @type {(key: Api.Bytes, path: string, shown: Api.Bytes, next: Api.Bytes) => Words} */
+export const changeJson = (key, path, shown, next) =>
+  script([SAME_JSON, "redis.call('JSON.SET', KEYS[1], ARGV[1], ARGV[3])"], key, path, shown, next);
+
+/** @type {(key: Api.Bytes, path: string, shown: Api.Bytes) => Words} */
+export const removeJson = (key, path, shown) =>
+  script([SAME_JSON, "redis.call('JSON.DEL', KEYS[1], ARGV[1])"], key, path, shown);

@@ -26,6 +26,8 @@ export class ValueReader {
     /** The search text, with escapes such as `\xff`. Empty: no search. */
     this.find = "";
     this.isNewestFirst = true;
+    /** The values of a JSON document that are open, from the outermost one. @type {Api.JsonItem[]} */
+    this.trail = [];
     /** The pages read so far. @type {Api.ValuePage[]} */
     this.pages = [];
     /** Whether `pages` are the result of a search. */
@@ -45,6 +47,12 @@ export class ValueReader {
     const name = (/** @type {Target} */ { instance, db, key }) => `${instance} ${db} ${id(key)}`;
     if (this.target && name(this.target) === name(target)) return;
     this.target = target;
+    this.descend([]);
+  }
+
+  /** @param {Api.JsonItem[]} trail */
+  descend(trail) {
+    this.trail = trail;
     this.find = "";
     this.pages = [];
     void this.load("");
@@ -61,8 +69,8 @@ export class ValueReader {
     const { signal } = (this.request = new AbortController());
     const { instance, db, key } = this.target;
     const find = this.find ? fromQuoted(this.find) : undefined;
-    const read = (/** @type {boolean} */ newest) =>
-      data.value(instance, { db, key, cursor, find, newest, limit: find ? SEARCH_ITEMS : PAGE_ITEMS }, signal);
+    const query = { db, key, find, path: this.trail.at(-1)?.path, limit: find ? SEARCH_ITEMS : PAGE_ITEMS };
+    const read = (/** @type {boolean} */ newest) => data.value(instance, { ...query, cursor, newest }, signal);
     this.isBusy = true;
     this.error = null;
     this.changed();

@@ -18,6 +18,7 @@ import { table } from "./table.js";
 const SEARCH_FROM_ITEMS = 10;
 const SEARCH_FROM_BYTES = 1024;
 const CELL_LETTERS = 300;
+const JSON_TYPE = "ReJSON-RL";
 
 /**
  * @typedef {object} Row an element of a value, whatever its type
@@ -27,6 +28,7 @@ const CELL_LETTERS = 300;
  * @property {string} [text] shown instead of the value; its bytes are escaped already
  * @property {(next: Api.Bytes) => (string | Api.Bytes)[]} [change] the command that gives it another value
  * @property {(string | Api.Bytes)[]} [remove] the command that removes it
+ * @property {Api.JsonItem} [inner] an object or an array, which can be opened
  * @property {number} [cut] so many bytes are not shown, and the element cannot be changed here
  */
 
@@ -126,6 +128,25 @@ const KINDS = {
     fields: [{ name: "field", label: "Field", mono: true }, VALUE],
     add: (_, { field, value }) => ["XADD", "*", String(field), String(value)],
   },
+  [JSON_TYPE]: {
+    heads: ["Name", "JSON"],
+    rows: (/** @type {Api.JsonItem[]} */ items, key) =>
+      items.map((item) => {
+        const { path, value: text } = item;
+        const value = fromText(text ?? "");
+        const row = { key: path, name: h("span", { class: "mono" }, label(fromText(item.name || path))), value };
+        const inner = ["object", "array"].includes(item.type) || (!text && item.name) ? item : undefined;
+        if (!text) return { ...row, inner, text: `${item.type}, ${format.bytes(item.memory_bytes)}` };
+        const change = (/** @type {Api.Bytes} */ next) => edits.changeJson(key, path, value, next);
+        return { ...row, inner, text, change, remove: edits.removeJson(key, path, value) };
+      }),
+    fields: [
+      { name: "path", label: "Path", mono: true, hint: "Such as $.name, for a new member of an object." },
+      { ...VALUE, label: "JSON" },
+    ],
+    add: (_, { path, value }) => ["JSON.SET", String(path), String(value), "NX"],
+    taken: "The path has a value already, or leads to no object.",
+  },
 };
 
 /**
@@ -171,6 +192,7 @@ export const Value = (self) => {
       head,
       keyFacts(page, may("operator") ? keyActions(spot, page, props, again) : null),
       page.type === "stream" ? groups(pages[0].groups ?? []) : null,
+      page.type === JSON_TYPE ? trail(reader) : null,
       searchTools(reader, page),
       error ? fault(error, again) : null,
       page.type === "string" && !isSearch
@@ -236,6 +258,19 @@ function searchTools(reader, page) {
         )
       : null,
   );
+}
+
+/**
+ * The way from the root of a JSON document to the open value.
+ * @param {ValueReader} reader
+ */
+function trail(reader) {
+  const steps = ["$", ...reader.trail.map((item) => item.name)].map((name, depth) => {
+    const onclick = () => reader.descend(reader.trail.slice(0, depth));
+    const isOpen = String(depth === reader.trail.length);
+    return h("button", { type: "button", key: depth, "aria-pressed": isOpen, onclick }, label(fromText(name)));
+  });
+  return h("div", { class: "key-search" }, h("div", { class: "segments", role: "group", "aria-label": "Path" }, steps));
 }
 
 /** @param {Api.StreamGroup[]} rows */
@@ -345,7 +380,8 @@ function rowsOf(pages) {
  * @param {ValueReader} reader
  * @param {() => void} again
  */
-function elements(spot, page, { pages, isSearch }, again) {
+function elements(spot, page, reader, again) {
+  const { pages, isSearch } = reader;
   const kind = KINDS[page.type];
   if (!kind) return h("p", { class: "muted" }, `Values of the type ${page.type} are not shown here.`);
   const name = label(spot.key);
@@ -360,7 +396,7 @@ function elements(spot, page, { pages, isSearch }, again) {
         run: async (values) => {
           const [command, ...rest] = commandOf(spot.key, values);
           const reply = await actions.run(spot, command, spot.key, ...rest);
-          if (kind.taken && actions.isZero(reply)) throw new Error(kind.taken);
+          if (kind.taken && (actions.isZero(reply) || reply === "nil")) throw new Error(kind.taken);
           again();
         },
       }));
@@ -387,7 +423,7 @@ function elements(spot, page, { pages, isSearch }, again) {
       h(
         "tbody",
         null,
-        rows.map((row) => element(spot, row, kind.heads[0] !== "", again)),
+        rows.map((row) => element(spot, row, kind.heads[0] !== "", again, reader)),
       ),
     ),
   );
@@ -398,11 +434,12 @@ function elements(spot, page, { pages, isSearch }, again) {
  * @param {Row} row
  * @param {boolean} hasName
  * @param {() => void} again
+ * @param {ValueReader} reader
  */
-function element(spot, row, hasName, again) {
+function element(spot, row, hasName, again, reader) {
   const name = label(spot.key);
   const text = row.text ?? (quoted(row.value).trim() ? quoted(row.value) : spelled(row.value));
-  const { change, remove } = row;
+  const { change, remove, inner } = row;
   const run = async (/** @type {(string | Api.Bytes)[]} */ words) => {
     await actions.change(spot, words);
     again();
@@ -412,8 +449,8 @@ function element(spot, row, hasName, again) {
   const whole = {
     type: "button",
     class: "link mono",
-    title: "Show all of it",
-    onclick: () => showBytes(name, row.value),
+    title: inner ? "Open it" : "Show all of it",
+    onclick: () => (inner ? reader.descend([...reader.trail, inner]) : showBytes(name, row.value)),
   };
   const shown = text.length > CELL_LETTERS ? `${text.slice(0, CELL_LETTERS)}…` : text;
   return h(

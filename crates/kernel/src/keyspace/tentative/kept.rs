@@ -33,7 +33,7 @@ const TRUNCATIONS_MAX: usize = 4;
 /// A longer string is not undone by a truncation.
 const TRUNCATED_BYTES_MAX: u64 = 64 << 20;
 /// Hidden names are in the log, so their beginning never changes.
-const MARK: &str = "pollux-kept:";
+pub(in crate::keyspace) const MARK: &str = "pollux-kept:";
 
 /// The beginning of the hidden names of a part, or of a trial. No client knows the random id of a part.
 fn prefix_of(part: Option<Id>) -> Vec<u8> {

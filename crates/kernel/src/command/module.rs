@@ -1,7 +1,8 @@
-//! The commands of what this program does not have: modules. They answer as a redis-server does that has none.
+//! MODULE. No module can be loaded. JSON and search are listed as modules, because libraries look for them there.
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::admit::NO_MODULES;
+use crate::info::MODULE_VERSION;
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("module|list", Handler::Data(module_list)),
@@ -11,7 +12,15 @@ pub(crate) const COMMANDS: &[Binding] = &[
 ];
 
 fn module_list(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
-    cx.reply.array(0);
+    let modules = cx.keys.modules();
+    cx.reply.array(modules.len());
+    for name in modules {
+        cx.reply.map(4);
+        ["name", name, "ver"].into_iter().for_each(|word| cx.reply.bulk(word.as_bytes()));
+        cx.reply.integer(MODULE_VERSION);
+        ["path", "", "args"].into_iter().for_each(|word| cx.reply.bulk(word.as_bytes()));
+        cx.reply.array(0);
+    }
     Ok(())
 }
 

@@ -1,0 +1,179 @@
+//! The commands that change the definitions of indexes and aliases. Indexes and aliases share their names.
+
+use base::SlotSet;
+use catalog::KeyFlag;
+use search::{DEFINITIONS_MAX, Definition, Schema, resolve};
+use store::indexes::Indexes;
+use wire::effect::Effect;
+use wire::resp::reply::ErrorReply;
+
+use super::{Call, NEEDS_PROXY, await_index, begin_wait, check_rights, park};
+use crate::command::{Args, CmdResult, NodeContext, Stop};
+use crate::keyspace::Class;
+
+// Libraries compare errors with these words. A proxy knows them, too: see `Merge::Completes`.
+const INDEX_EXISTS: ErrorReply = ErrorReply::new("Index already exists");
+const UNKNOWN_INDEX: ErrorReply = ErrorReply::new("Unknown Index name");
+const ALIAS_EXISTS: ErrorReply = ErrorReply::new("Alias already exists");
+const UNKNOWN_ALIAS: ErrorReply = ErrorReply::new("Alias does not exist");
+
+const NOT_ENABLED: ErrorReply = ErrorReply::new(
+    "ERR this instance takes no search indexes yet. Use: pollux instance set NAME --set enable-search=yes",
+);
+const RESERVED: ErrorReply = ErrorReply::new(
+    "ERR a migration copies keys to this instance. Drop the index without DD, or after the migration",
+);
+
+fn definitions<'c>(cx: &'c NodeContext<'_>) -> &'c Indexes {
+    cx.command.keys.store().db(cx.command.keys.db()).indexes()
+}
+
+/// A client of one node would change only one shard.
+fn check_reach(cx: &NodeContext<'_>) -> CmdResult {
+    if cx.command.session.scans_all_shards() || cx.command.keys.serves_all_slots() {
+        Ok(())
+    } else {
+        Err(NEEDS_PROXY.into())
+    }
+}
+
+/// The own name and the words of an index that the user may read.
+fn open(
+    cx: &NodeContext<'_>,
+    args: &Args<'_>,
+    name: &[u8],
+) -> Result<(Vec<u8>, Vec<Vec<u8>>), Stop> {
+    check_reach(cx)?;
+    let resolved = resolve(cx.command.keys.store().db(cx.command.keys.db()), name)
+        .map_err(|_| UNKNOWN_INDEX)?;
+    let Definition::Index(words) = Definition::decode(&resolved.definition.bytes) else {
+        return Err(UNKNOWN_INDEX.into());
+    };
+    // The definition of a later version can still be dropped.
+    if let Ok(schema) = Schema::parse(&words) {
+        check_rights(cx, args, &schema, KeyFlag::Access)?;
+    }
+    Ok((resolved.name.to_vec(), words.into_iter().map(Vec::from).collect()))
+}
+
+fn set(cx: &mut NodeContext<'_>, name: &[u8], definition: &Definition<'_>) -> CmdResult {
+    let definition = &definition.encode(name)?;
+    if !cx.command.keys.takes_indexes {
+        return Err(NOT_ENABLED.into());
+    } else if definitions(cx).len() >= DEFINITIONS_MAX && !definitions(cx).contains_key(name) {
+        return Err(Stop::Error(
+            format!("ERR a database has at most {DEFINITIONS_MAX} indexes and aliases").into(),
+        ));
+    }
+    cx.command.keys.apply(Effect::IndexSet { name, definition })?;
+    cx.command.reply.ok();
+    Ok(())
+}
+
+/// `FT.CREATE index [option ...] SCHEMA field ...`
+pub(super) fn create(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let (name, words) = (args.key(1), args.from(2));
+    check_reach(cx)?;
+    if definitions(cx).contains_key(name) {
+        return Err(INDEX_EXISTS.into());
+    }
+    check_rights(cx, args, &Schema::parse(&words)?, KeyFlag::Access)?;
+    set(cx, name, &Definition::Index(words))
+}
+
+/// `FT.ALTER index SCHEMA ADD field ...`
+pub(super) fn alter(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    if !args.is(2, "schema") || !args.is(3, "add") {
+        return Err(
+            ErrorReply::new("ERR FT.ALTER takes SCHEMA ADD, and then the new fields").into()
+        );
+    }
+    let (name, words) = open(cx, args, args.key(1))?;
+    set(
+        cx,
+        &name,
+        &Definition::Index(words.iter().map(Vec::as_slice).chain(args.iter_from(4)).collect()),
+    )
+}
+
+/// `FT.DROPINDEX index [DD]`. For DD, a proxy asks for the keys, deletes these keys, and then drops the index.
+pub(super) fn drop_index(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let call = if args.len() == 2 { None } else { Some(Call::of(cx, args)?) };
+    let index = match call.as_ref().map(|call| &call.words[..]) {
+        None => args.key(1),
+        Some([index, option]) if option.eq_ignore_ascii_case(b"dd") => index,
+        Some(_) => return Err(ErrorReply::SYNTAX.into()),
+    };
+    let (name, _) = open(cx, args, index)?;
+    if let Some(call) = call {
+        let mut wait = begin_wait(cx, None);
+        wait.index = definitions(cx)[&name[..]].serial;
+        let status = await_index(cx, &name, &wait, |status| status.is_current)?;
+        // A hold may have begun while the command was parked.
+        let is_held = call.round.is_none() && cx.node.env.holds.hold_writes();
+        let Some(status) = status.filter(|_| !(is_held && super::may_park(cx))) else {
+            return Err(park(cx, wait));
+        };
+        check_rights(cx, args, &status.index.schema, KeyFlag::Delete)?;
+        if call.round.is_some() {
+            let (reply, keys) = (&mut cx.command.reply, status.index.keys());
+            reply.array(1 + status.index.len() as usize);
+            reply.bulk(
+                status.index.served.as_deref().unwrap_or(&SlotSet::all()).to_string().as_bytes(),
+            );
+            keys.for_each(|key| reply.bulk(key));
+            return Ok(());
+        } else if cx.command.keys.reservation.is_some() {
+            return Err(RESERVED.into());
+        }
+        for key in status.index.keys() {
+            cx.command.keys.apply(Effect::Delete { key })?;
+            cx.command.keys.notify(Class::Generic, "del", key);
+        }
+    }
+    let is_its = |(own, it): &(&Box<[u8]>, &store::indexes::Definition)| {
+        ***own == *name || Definition::alias_target(&it.bytes) == Some(&name)
+    };
+    for name in &Vec::from_iter(definitions(cx).iter().filter(is_its).map(|(name, _)| name.clone()))
+    {
+        cx.command.keys.apply(Effect::IndexDelete { name })?;
+    }
+    cx.command.reply.ok();
+    Ok(())
+}
+
+/// `FT.ALIASADD alias index`, and FT.ALIASUPDATE.
+pub(super) fn set_alias(cx: &mut NodeContext<'_>, args: &Args<'_>, may_replace: bool) -> CmdResult {
+    let (alias, (index, _)) = (args.key(1), open(cx, args, args.key(2))?);
+    match definitions(cx).get(alias).map(|old| Definition::alias_target(&old.bytes).is_some()) {
+        Some(true) if may_replace => _ = open(cx, args, alias)?,
+        Some(true) => return Err(ALIAS_EXISTS.into()),
+        Some(false) => {
+            return Err(ErrorReply::new("ERR an index has the name of this alias").into());
+        }
+        None => {}
+    }
+    set(cx, alias, &Definition::Alias(&index))
+}
+
+/// `FT.ALIASDEL alias`
+pub(super) fn delete_alias(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let name = args.key(1);
+    definitions(cx)
+        .get(name)
+        .and_then(|it| Definition::alias_target(&it.bytes))
+        .ok_or(UNKNOWN_ALIAS)?;
+    open(cx, args, name)?;
+    cx.command.keys.apply(Effect::IndexDelete { name })?;
+    cx.command.reply.ok();
+    Ok(())
+}
+
+/// `FT._LIST`
+pub(super) fn list(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    let all = cx.command.keys.store().db(cx.command.keys.db()).indexes().iter();
+    let names = Vec::from_iter(all.filter(|(_, it)| Definition::alias_target(&it.bytes).is_none()));
+    cx.command.reply.set(names.len());
+    names.into_iter().for_each(|(name, _)| cx.command.reply.bulk(name));
+    Ok(())
+}

@@ -1,0 +1,174 @@
+//! The commands that read an index.
+
+use std::sync::Arc;
+
+use catalog::KeyFlag;
+use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
+use search::{Counts, Halt, Index, Kind, Part, Request, Schema, Selected, Selection, resolve};
+use wire::resp::reply::ErrorReply;
+
+use super::{Call, await_index, begin_wait, check_rights, may_park, park};
+use crate::clock::awake_clock;
+use crate::command::{Args, CmdResult, NodeContext, Stop};
+use crate::searches::{SLICE, Wait};
+
+/// After this many selections whose hits have changed meanwhile, the executor selects by itself.
+const ATTEMPTS_MAX: u8 = 3;
+/// Libraries compare the error of FT.INFO with these words.
+const UNKNOWN_INDEX: ErrorReply = ErrorReply::new("Unknown index name");
+
+/// The serial and the schema of an index that the user may read.
+fn open(
+    cx: &mut NodeContext<'_>,
+    args: &Args<'_>,
+    name: &[u8],
+) -> Result<(u64, Arc<Schema>), Stop> {
+    let db = cx.command.keys.db();
+    let (serial, schema) =
+        cx.node.searches.indexes.schema(cx.command.keys.store_mut(), db, name)?;
+    check_rights(cx, args, &schema, KeyFlag::Access).map(|()| (serial, schema))
+}
+
+pub(super) fn run(cx: &mut NodeContext<'_>, args: &Args<'_>, kind: Kind) -> CmdResult {
+    let call = Call::of(cx, args)?;
+    let (request, db) = (Request::parse(kind, &call.words)?, cx.command.keys.db());
+    let mut wait = begin_wait(cx, request.timeout_ms);
+    if kind == Kind::Info && resolve(cx.command.keys.store().db(db), request.index).is_err() {
+        return Err(UNKNOWN_INDEX.into());
+    }
+    let ((serial, schema), until) = (open(cx, args, request.index)?, wait.until);
+    wait.index = serial;
+    let parts = if call.round == Some(SearchRound::Finish) {
+        let parts =
+            call.messages.iter().map(|message| Part::decode(message)).collect::<Option<Vec<_>>>();
+        let parts = parts.ok_or(ErrorReply::new("ERR the part of a shard is malformed"))?;
+        if Part::fit(&parts) { parts } else { return Err(PARTS_DO_NOT_FIT.into()) }
+    } else {
+        let Some(part) = own_part(cx, (&call, &request, &schema), wait)? else { return Ok(()) };
+        if call.round.is_some() {
+            cx.command.reply.bulk(&cx.command.keys.temporary(part.encode()));
+            part.discard(cx.command.keys.store().graveyard());
+            return Ok(());
+        }
+        vec![part]
+    };
+    let (store, reply) = (cx.command.keys.store(), &mut cx.command.reply);
+    let index = (&resolve(store.db(db), request.index)?, &*schema);
+    if let Some(rows) = search::finish(
+        &request,
+        index,
+        parts,
+        (store.graveyard(), &|| awake_clock() >= until),
+        reply,
+    )? {
+        let moment = (cx.command.keys.rng().next_u64(), cx.command.keys.now());
+        cx.node.searches.cursors.open(serial, rows, moment, reply)?;
+    }
+    Ok(())
+}
+
+/// `None`: the reply is written, and has the counts of this shard.
+fn own_part(
+    cx: &mut NodeContext<'_>,
+    (call, request, schema): (&Call<'_>, &Request<'_>, &Schema),
+    wait: Wait,
+) -> Result<Option<Part>, Stop> {
+    let (db, until) = (cx.command.keys.db(), wait.until);
+    if let Kind::Info | Kind::TagValues = request.kind {
+        let is_enough = match request.kind {
+            Kind::Info => |status: &search::Status| status.is_current || status.scan.is_some(),
+            _ => |status: &search::Status| status.is_current,
+        };
+        let Some(status) = await_index(cx, request.index, &wait, is_enough)? else {
+            return Err(park(cx, wait));
+        };
+        let resolved = resolve(cx.command.keys.store().db(db), request.index)?;
+        return Ok(Some(match request.kind {
+            Kind::Info => Part::of_info(&resolved, &status),
+            _ => Part::of_tags(request, &resolved, &status.index)?,
+        }));
+    }
+    let plan = || {
+        let mut selection = request.selection(schema)?;
+        if call.round.is_some() && selection.needs_counts() {
+            selection.only_counts = call.messages.is_empty();
+            selection.counts = Some(Counts::sum(&call.messages));
+        }
+        Ok(selection)
+    };
+    let selection = plan()?;
+    let (index, selected) = select(cx, request.index, (&selection, &plan), wait)?;
+    if let Some(counts) = &selected.counts {
+        cx.command.reply.array(1);
+        cx.command.reply.bulk(&counts.encode());
+        return Ok(None);
+    }
+    let data = (cx.command.keys.store().db(db), cx.command.keys.now());
+    let resolved = resolve(data.0, request.index)?;
+    Ok(Some(Part::of_hits((request, &selection, selected), (&resolved, &index), data, &|| {
+        awake_clock() >= until
+    })?))
+}
+
+/// Hits that agree with the store at this moment. `plan` makes the selection again, for the thread.
+fn select(
+    cx: &mut NodeContext<'_>,
+    name: &[u8],
+    (selection, plan): (&Selection, &dyn Fn() -> Result<Selection, Stop>),
+    mut wait: Wait,
+) -> Result<(Arc<Index>, Selected), Stop> {
+    if let Some(running) = wait.running.take() {
+        let (keys, result) = (&*cx.command.keys, running.result.try_recv());
+        let (resolved, own) =
+            (resolve(keys.store().db(keys.db()), name)?, &cx.node.searches.indexes);
+        match result {
+            Ok(Ok(selected))
+                if own.has(&resolved, &running.index)
+                    && resolved.is_fresh(&running.index, &selected, keys.now()) =>
+            {
+                return Ok((Arc::clone(&running.index), selected));
+            }
+            Ok(Err(Halt::Refused(error))) => return Err(error.into()),
+            _ if awake_clock() >= wait.until => return Err(search::TIMEOUT.into()),
+            _ => {}
+        }
+    }
+    let Some(status) = await_index(cx, name, &wait, |status| status.is_current)? else {
+        return Err(park(cx, wait));
+    };
+    let may_hand_over =
+        may_park(cx) && wait.attempts < ATTEMPTS_MAX && !selection.reads_all_matches();
+    let until = if may_hand_over { awake_clock().plus(SLICE).min(wait.until) } else { wait.until };
+    match status.index.select(selection, &|| awake_clock() >= until) {
+        Ok(selected) => Ok((status.index, selected)),
+        Err(Halt::Refused(error)) => Err(error.into()),
+        Err(Halt::Overtime) if until == wait.until => Err(search::TIMEOUT.into()),
+        Err(Halt::Overtime) => {
+            let running =
+                cx.node.searches.submit(status.index, plan()?, cx.node.front.net.wake_handle());
+            let running = running.map_err(|why| {
+                ErrorReply::from(format!("ERR the thread of search cannot start: {why}"))
+            })?;
+            Err(park(cx, Wait { attempts: wait.attempts + 1, running: Some(running), ..wait }))
+        }
+    }
+}
+
+/// `FT.CURSOR READ index cursor [COUNT count]`
+pub(super) fn read_cursor(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let (serial, _) = open(cx, args, args.key(2))?;
+    Ok(cx.node.searches.cursors.read(
+        serial,
+        &args.from(3),
+        cx.command.keys.now(),
+        &mut cx.command.reply,
+    )?)
+}
+
+/// `FT.CURSOR DEL index cursor`
+pub(super) fn delete_cursor(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let (serial, _) = open(cx, args, args.key(2))?;
+    cx.node.searches.cursors.delete(serial, args.key(3), cx.command.keys.now())?;
+    cx.command.reply.ok();
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! Queries of search indexes, and FT.DROPINDEX with DD.
+//!
+//! ```text
+//!   query   all shards: part? --counts of words--> all shards: part, with all counts --parts--> one shard: the reply
+//!   DD      all shards: keys? --keys--> UNLINK, in portions --> all shards: FT.DROPINDEX
+//! ```
+//!
+//! Invariant: the first answers cover each slot exactly once, or the command ends with [`PARTS_DO_NOT_FIT`] and has changed nothing.
+
+use base::{Slot, SlotSet};
+use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
+use catalog::{Args, CommandSpec, Property};
+use wire::resp::reply::ErrorReply;
+
+use super::merge::Merge;
+use super::raw::{self, Raw, UNEXPECTED};
+use super::{Answered, Combiner, Part, Round, Shards};
+
+const KEYS_PER_UNLINK: usize = 1000;
+
+/// Whether the command runs in the rounds of this module.
+pub(crate) fn has_rounds(spec: &CommandSpec, args: &Args<'_>) -> bool {
+    spec.is(Property::Searches) || spec.name == "ft.dropindex" && args.len() > 2
+}
+
+#[derive(Debug)]
+pub(super) struct Search {
+    /// The client's command.
+    words: Vec<Vec<u8>>,
+    stage: Stage,
+    /// The shards that are asked.
+    shards: Vec<usize>,
+    /// Chooses the shard that writes the reply.
+    random: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stage {
+    Parts { has_counts: bool },
+    Keys,
+    Unlinks,
+}
+
+pub(super) fn begin(spec: &CommandSpec, args: &Args<'_>, shards: &dyn Shards) -> Round {
+    let stage =
+        if spec.is(Property::Searches) { Stage::Parts { has_counts: false } } else { Stage::Keys };
+    let words = args.iter_from(0).map(Vec::from).collect();
+    let search = Search {
+        words,
+        stage,
+        shards: (0..shards.count()).collect(),
+        random: shards.random() as usize,
+    };
+    search.ask_all(stage, &[])
+}
+
+/// A new shard lacks the definitions until its first slots arrive.
+fn lacks_index(reply: &[u8]) -> bool {
+    reply.starts_with(b"-") && reply.ends_with(b": no such index\r\n")
+        || reply.eq_ignore_ascii_case(b"-Unknown index name\r\n")
+}
+
+impl Search {
+    fn request(&self, shard: usize, round: SearchRound, messages: &[&[u8]]) -> Part {
+        let count = messages.len().to_string();
+        let head = [&self.words[0][..], round.marker(), count.as_bytes()]
+            .into_iter()
+            .chain(messages.iter().copied());
+        Part::of(shard, &Vec::from_iter(head.chain(self.words[1..].iter().map(Vec::as_slice))))
+    }
+
+    fn ask_all(self, stage: Stage, counts: &[&[u8]]) -> Round {
+        let parts = self
+            .shards
+            .iter()
+            .map(|shard| self.request(*shard, SearchRound::Part, counts))
+            .collect();
+        (Combiner::Search(Box::new(Search { stage, ..self })), parts)
+    }
+
+    pub(super) fn answer(mut self, replies: &[Vec<u8>]) -> Answered {
+        if let Stage::Unlinks = self.stage {
+            raw::check_all(replies)?;
+            let parts =
+                self.shards.iter().map(|shard| Part::of(*shard, &[&self.words[0], &self.words[1]]));
+            return Ok(Some((Combiner::Merge(Merge::Completes), parts.collect())));
+        }
+        if replies.iter().all(|reply| lacks_index(reply)) {
+            return raw::check_all(replies).and(Err(UNEXPECTED));
+        }
+        let answered =
+            self.shards.iter().copied().zip(replies).filter(|(_, reply)| !lacks_index(reply));
+        let (shards, replies): (Vec<usize>, Vec<&Vec<u8>>) = answered.unzip();
+        self.shards = shards;
+        Ok(Some(match self.stage {
+            Stage::Parts { has_counts: false }
+                if replies.iter().any(|reply| reply.starts_with(b"*")) =>
+            {
+                let counts = replies
+                    .iter()
+                    .map(|reply| Raw(reply).texts())
+                    .collect::<Result<Vec<_>, _>>()?;
+                self.ask_all(Stage::Parts { has_counts: true }, &counts.concat())
+            }
+            Stage::Parts { .. } => {
+                let parts =
+                    replies.iter().map(|reply| Raw(reply).text()).collect::<Result<Vec<_>, _>>()?;
+                let shard = self.shards[self.random % self.shards.len()];
+                (Combiner::Pass, vec![self.request(shard, SearchRound::Finish, &parts)])
+            }
+            Stage::Keys | Stage::Unlinks => self.unlink(&replies)?,
+        }))
+    }
+
+    /// Each reply has the slots of a shard, and then its keys.
+    fn unlink(self, replies: &[&Vec<u8>]) -> Result<Round, ErrorReply> {
+        let (mut covered, mut count, mut parts) = (SlotSet::default(), 0, Vec::new());
+        for (shard, reply) in self.shards.iter().zip(replies) {
+            let texts = Raw(reply).texts()?;
+            let (slots, keys) = texts.split_first().ok_or(UNEXPECTED)?;
+            let slots: SlotSet =
+                str::from_utf8(slots).ok().and_then(|it| it.parse().ok()).ok_or(UNEXPECTED)?;
+            covered.toggle(&slots);
+            count += slots.len();
+            parts.extend(
+                keys.chunks(KEYS_PER_UNLINK)
+                    .map(|keys| Part::of(*shard, &[&[&b"UNLINK"[..]], keys].concat())),
+            );
+        }
+        if count != Slot::COUNT || covered.len() != count {
+            return Err(PARTS_DO_NOT_FIT);
+        }
+        Ok((Combiner::Search(Box::new(Search { stage: Stage::Unlinks, ..self })), parts))
+    }
+}

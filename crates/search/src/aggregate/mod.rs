@@ -1,0 +1,322 @@
+//! The steps of FT.AGGREGATE. They run once, on the rows of all shards.
+
+mod expression;
+mod functions;
+mod reduce;
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use expression::Expression;
+use reduce::Reducer;
+use store::Temporary;
+
+use crate::request::{Load, NAMES_MAX, not_loaded, parse_limit, parse_loads};
+use crate::schema::Schema;
+use crate::value::{Fields, Name, Value};
+use crate::words::Words;
+use crate::{IsOver, ROWS_BYTES_MAX, Result, TIMEOUT, error, shown};
+
+/// SORTBY keeps this many rows if neither MAX nor LIMIT follows, as in Redis.
+const SORTED_ROWS_DEFAULT: usize = 10;
+const IDLE_MS_MAX: usize = 300_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Pipeline<'a> {
+    /// All values are read before the first step.
+    loads: Vec<Load<'a>>,
+    pub(crate) loads_all: bool,
+    pub(crate) adds_scores: bool,
+    steps: Vec<Step<'a>>,
+    cursor: Option<CursorOptions>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CursorOptions {
+    pub(crate) count: usize,
+    pub(crate) idle_ms: u64,
+}
+
+impl Default for CursorOptions {
+    fn default() -> CursorOptions {
+        CursorOptions { count: 1000, idle_ms: IDLE_MS_MAX as u64 }
+    }
+}
+
+#[derive(Debug)]
+enum Step<'a> {
+    Apply(Expression<'a>, Name),
+    Filter(Expression<'a>),
+    Group(Vec<&'a [u8]>, Vec<Reducer<'a>>),
+    /// Each key with whether its order descends, and the rows to keep.
+    Sort(Vec<(&'a [u8], bool)>, Option<Range<usize>>),
+    Limit(Range<usize>),
+}
+
+/// The result of an aggregation.
+#[derive(Debug)]
+pub struct Rows {
+    /// Before the last LIMIT.
+    pub(crate) total: u64,
+    pub(crate) rows: Temporary<Fields>,
+    pub(crate) cursor: Option<CursorOptions>,
+}
+
+/// Bounds the time of the steps, and the bytes that the steps add.
+struct Allowance<'a> {
+    is_over: IsOver<'a>,
+    bytes: usize,
+    /// Since the latest look at the clock.
+    work: usize,
+}
+
+impl Allowance<'_> {
+    fn work(&mut self, bytes: usize) -> Result<()> {
+        self.work += 64 + bytes;
+        if self.work > 64 << 10 {
+            self.work = 0;
+            return if (self.is_over)() { Err(TIMEOUT) } else { Ok(()) };
+        }
+        Ok(())
+    }
+
+    fn keep(&mut self, value: Value) -> Result<Value> {
+        self.bytes += value.bytes();
+        if self.bytes > ROWS_BYTES_MAX {
+            return Err(error(format_args!(
+                "the steps of an aggregation add at most {} MiB",
+                ROWS_BYTES_MAX >> 20
+            )));
+        }
+        self.work(value.bytes()).map(|()| value)
+    }
+}
+
+fn property(word: &[u8]) -> Result<&[u8]> {
+    word.strip_prefix(b"@").ok_or_else(|| {
+        error(format_args!("Unknown property `{0}`. Did you mean `@{0}`?", shown(word)))
+    })
+}
+
+impl<'a> Pipeline<'a> {
+    /// Takes one step or option.
+    pub(crate) fn parse(&mut self, words: &mut Words<'a, 'a>) -> Result<()> {
+        if words.eat("LOAD") {
+            if self.steps.iter().any(|step| matches!(step, Step::Group(..))) {
+                return Err(error("LOAD cannot be applied after GROUPBY"));
+            }
+            match words.eat("*") {
+                true => self.loads_all = true,
+                false => parse_loads(words, "LOAD", &mut self.loads)?,
+            }
+        } else if words.eat("ADDSCORES") {
+            self.adds_scores = true;
+        } else if words.eat("WITHCURSOR") {
+            self.cursor = Some(parse_cursor(words)?);
+        } else if words.eat("LIMIT") {
+            // As in Redis, a LIMIT belongs to the SORTBY or LIMIT before it.
+            match (parse_limit(words)?, self.steps.last_mut()) {
+                (range, Some(Step::Sort(_, kept))) => *kept = Some(range),
+                (range, Some(Step::Limit(kept))) => *kept = range,
+                (range, _) => self.steps.push(Step::Limit(range)),
+            }
+        } else {
+            let step = self.parse_step(words)?;
+            self.steps.push(step);
+        }
+        if self.steps.len() > NAMES_MAX {
+            Err(error(format_args!("an aggregation has at most {NAMES_MAX} steps")))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn parse_step(&mut self, words: &mut Words<'a, 'a>) -> Result<Step<'a>> {
+        let list = |words: &mut Words<'a, 'a>, option| {
+            let list = Some(words.list(option)?).filter(|list| list.len() <= NAMES_MAX);
+            list.ok_or_else(|| error(format_args!("{option} takes at most {NAMES_MAX} words")))
+        };
+        Ok(if words.eat("APPLY") {
+            let text = words.word("APPLY")?;
+            let name = if words.eat("AS") { words.word("AS")? } else { text };
+            Step::Apply(Expression::parse(text)?, name.into())
+        } else if words.eat("FILTER") {
+            Step::Filter(Expression::parse(words.word("FILTER")?)?)
+        } else if words.eat("GROUPBY") {
+            let keys =
+                list(words, "GROUPBY")?.iter().map(|word| property(word)).collect::<Result<_>>()?;
+            let mut reducers = Vec::new();
+            while reducers.len() < NAMES_MAX && words.eat("REDUCE") {
+                reducers.push(Reducer::parse(words)?);
+            }
+            Step::Group(keys, reducers)
+        } else if words.eat("SORTBY") {
+            let (mut list, mut keys) = (Words(list(words, "SORTBY")?), Vec::new());
+            while !list.is_empty() {
+                let key = property(list.word("SORTBY")?)?;
+                keys.push((key, list.choice(&[("ASC", false), ("DESC", true)]) == Some(true)));
+            }
+            let max =
+                words.eat("MAX").then(|| words.count("MAX", 0..=i64::MAX as usize)).transpose()?;
+            let earlier = self.steps.pop_if(|step| matches!(step, Step::Limit(_)));
+            let earlier = if let Some(Step::Limit(range)) = earlier { Some(range) } else { None };
+            Step::Sort(keys, max.filter(|max| *max > 0).map(|max| 0..max).or(earlier))
+        } else {
+            return words.unknown();
+        })
+    }
+
+    /// The rows that a sort keeps. A cursor gets all rows.
+    fn kept(&self, range: Option<&Range<usize>>) -> Range<usize> {
+        range
+            .cloned()
+            .unwrap_or(0..if self.cursor.is_some() { usize::MAX } else { SORTED_ROWS_DEFAULT })
+    }
+
+    /// If the first step keeps only some rows: their only sort key, and their number.
+    pub(crate) fn first_rows(&self) -> (Option<(&'a [u8], bool)>, Option<usize>) {
+        match self.steps.first() {
+            Some(Step::Limit(range)) => (None, Some(range.end)),
+            Some(Step::Sort(keys, range))
+                if keys.len() == 1
+                    && self.loads.iter().all(|it| it.name != keys[0].0 || it.source == it.name) =>
+            {
+                (Some(keys[0]), Some(self.kept(range.as_ref()).end))
+            }
+            _ => (None, None),
+        }
+    }
+
+    /// The values to read: those of LOAD, and the fields of the schema that a step uses. `distance`: the name of that value.
+    pub(crate) fn loads(
+        &self,
+        schema: &Schema,
+        distance: Option<&'a [u8]>,
+    ) -> Result<Vec<Load<'a>>> {
+        let own = |name: &'a [u8]| Load { source: name, name };
+        let computed = distance.into_iter().chain(self.adds_scores.then_some(&b"__score"[..]));
+        let mut loads = Vec::from_iter(computed.map(own).chain(self.loads.iter().copied()));
+        let (mut known, mut is_grouped) =
+            (std::collections::HashSet::<&[u8]>::from_iter(loads.iter().map(|it| it.name)), false);
+        for step in &self.steps {
+            let used = match step {
+                Step::Apply(expression, _) | Step::Filter(expression) => expression.properties(),
+                Step::Group(keys, reducers) => keys
+                    .iter()
+                    .copied()
+                    .chain(reducers.iter().flat_map(Reducer::properties))
+                    .collect(),
+                Step::Sort(keys, _) => keys.iter().map(|(key, _)| *key).collect(),
+                Step::Limit(_) => Vec::new(),
+            };
+            for name in used.into_iter().filter(|name| known.insert(name)) {
+                match schema.position(name).is_some() || name == b"__key" {
+                    true if !is_grouped => loads.push(own(name)),
+                    false if !is_grouped && self.loads_all && !schema.is_json => {}
+                    _ => return Err(not_loaded(name)),
+                }
+            }
+            match step {
+                Step::Apply(_, name) => _ = known.insert(name),
+                Step::Group(keys, reducers) => {
+                    known =
+                        keys.iter().copied().chain(reducers.iter().map(|it| &*it.name)).collect();
+                    is_grouped = true;
+                }
+                _ => {}
+            }
+        }
+        Ok(loads)
+    }
+
+    pub(crate) fn run(
+        &self,
+        mut rows: Temporary<Fields>,
+        mut total: u64,
+        is_over: IsOver<'_>,
+    ) -> Result<Rows> {
+        let allowance = &mut Allowance { is_over, bytes: 0, work: 0 };
+        let keep = |rows: &mut Vec<Fields>, range: Range<usize>| {
+            rows.truncate(range.end);
+            rows.drain(..range.start.min(rows.len()));
+        };
+        for step in &self.steps {
+            match step {
+                Step::Apply(expression, name) => {
+                    for row in rows.iter_mut() {
+                        let value = expression.value(row, allowance)?;
+                        row.set(name, allowance.keep(value)?);
+                    }
+                }
+                Step::Filter(expression) => {
+                    let verdicts = rows
+                        .iter()
+                        .map(|row| expression.holds(row, allowance))
+                        .collect::<Result<Vec<_>>>()?;
+                    let mut verdicts = verdicts.into_iter();
+                    rows.retain(|_| verdicts.next() == Some(true));
+                    total = rows.len() as u64;
+                }
+                Step::Group(keys, reducers) => {
+                    let groups = group(&rows, keys, reducers, allowance)?;
+                    (total, *rows) = (groups.len() as u64, groups);
+                }
+                Step::Sort(keys, range) => {
+                    allowance.work(rows.len() * keys.len() * 64)?;
+                    rows.sort_by(|a, b| {
+                        let mut orders = keys.iter().map(|(key, is_descending)| {
+                            a.get(key).sort(b.get(key), *is_descending)
+                        });
+                        orders.find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
+                    });
+                    keep(&mut rows, self.kept(range.as_ref()));
+                }
+                Step::Limit(range) => keep(&mut rows, range.clone()),
+            }
+        }
+        Ok(Rows { total, rows, cursor: self.cursor })
+    }
+}
+
+fn parse_cursor(words: &mut Words<'_, '_>) -> Result<CursorOptions> {
+    let mut options = CursorOptions::default();
+    while let Some(option) = ["COUNT", "MAXIDLE"].into_iter().find(|it| words.eat(it)) {
+        match (option, words.count(option, 0..=i64::MAX as usize)?) {
+            (_, 0) => {}
+            ("COUNT", count) => options.count = count,
+            (_, ms) => options.idle_ms = ms.min(IDLE_MS_MAX) as u64,
+        }
+    }
+    Ok(options)
+}
+
+/// The groups in the order of their first rows.
+fn group(
+    rows: &[Fields],
+    keys: &[&[u8]],
+    reducers: &[Reducer<'_>],
+    allowance: &mut Allowance<'_>,
+) -> Result<Vec<Fields>> {
+    let mut places = HashMap::with_hasher(foldhash::fast::RandomState::default());
+    let mut groups = Vec::<Vec<&Fields>>::new();
+    for row in rows {
+        let values = Vec::from_iter(keys.iter().map(|key| row.get(key)));
+        allowance.work(values.iter().map(|value| value.bytes()).sum())?;
+        let place = *places.entry(values).or_insert(groups.len());
+        groups.resize(groups.len().max(place + 1), Vec::new());
+        groups[place].push(row);
+    }
+    let names = Vec::from_iter(keys.iter().map(|key| Name::from(*key)));
+    let reduce = |members: Vec<&Fields>| {
+        let mut fields = Fields::default();
+        for name in &names {
+            fields.set(name, allowance.keep(members[0].get(name).clone())?);
+        }
+        for reducer in reducers {
+            allowance.work(64 * members.len())?;
+            fields.set(&reducer.name, allowance.keep(reducer.reduce(&members)?)?);
+        }
+        Ok(fields)
+    };
+    groups.into_iter().map(reduce).collect()
+}

@@ -1,0 +1,263 @@
+//! A graph of near vectors in levels: HNSW, by Malkov and Yashunin (arXiv:1603.09320), with removal.
+//!
+//! ```text
+//!   node   count, 2M links | count, M links | ...      level 0, level 1, ...
+//! ```
+//!
+//! A removal mends the neighbours of the removed node. A link from another node stays, and leads to no node, or to a later node
+//! with the same id. Such a link is skipped or is merely long, and goes when the links of its node are chosen again.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::BinaryHeap;
+
+use roaring::RoaringBitmap;
+use wire::vector;
+
+use super::budget::{Budget, Halt};
+use super::vectors::Space;
+use super::{Id, place};
+use crate::schema::GraphSpec;
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) struct Neighbour {
+    /// Never NaN.
+    pub(super) distance: f32,
+    pub(super) id: Id,
+}
+
+impl Eq for Neighbour {}
+
+impl Ord for Neighbour {
+    #[inline]
+    fn cmp(&self, other: &Neighbour) -> Ordering {
+        self.distance.total_cmp(&other.distance).then(self.id.cmp(&other.id))
+    }
+}
+
+impl PartialOrd for Neighbour {
+    #[inline]
+    fn partial_cmp(&self, other: &Neighbour) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Graph {
+    pub(super) spec: GraphSpec,
+    /// By document. Empty: the document is not in the graph.
+    nodes: Vec<Box<[Id]>>,
+    /// A node with the most levels.
+    entry: Option<Id>,
+}
+
+/// A search on one level.
+#[derive(Clone, Copy)]
+struct Walk<'w> {
+    space: &'w Space,
+    from: &'w [f32],
+    level: usize,
+    /// The number of nodes to find.
+    effort: usize,
+    /// Other nodes are passed, but not found.
+    filter: Option<&'w RoaringBitmap>,
+}
+
+impl Graph {
+    pub(super) fn new(spec: GraphSpec) -> Graph {
+        Graph { spec, nodes: Vec::new(), entry: None }
+    }
+
+    /// Where the count of a level stands in a node.
+    #[inline]
+    fn start(&self, level: usize) -> usize {
+        if level == 0 { 0 } else { level * (self.spec.m + 1) + self.spec.m }
+    }
+
+    fn capacity(&self, level: usize) -> usize {
+        self.start(level + 1) - self.start(level) - 1
+    }
+
+    #[inline]
+    fn has(&self, id: Id, level: usize) -> bool {
+        self.nodes[id as usize].len() > self.start(level)
+    }
+
+    fn levels(&self, id: Id) -> usize {
+        (0..).take_while(|level| self.has(id, *level)).count()
+    }
+
+    #[inline]
+    fn links(&self, id: Id, level: usize) -> &[Id] {
+        let rest = &self.nodes[id as usize][self.start(level)..];
+        &rest[1..=rest[0] as usize]
+    }
+
+    /// The links that still lead to a node.
+    fn live_links(&self, id: Id, level: usize) -> Vec<Id> {
+        self.links(id, level).iter().copied().filter(|link| self.has(*link, level)).collect()
+    }
+
+    fn set_links(&mut self, id: Id, level: usize, links: &[Id]) {
+        let start = self.start(level);
+        let rest = &mut self.nodes[id as usize][start..];
+        rest[0] = links.len() as Id;
+        rest[1..=links.len()].copy_from_slice(links);
+    }
+
+    /// One node in M has a further level. The id decides, so an update keeps the shape of the graph.
+    fn levels_for(&self, id: Id) -> usize {
+        let mixed = [30, 27].into_iter().fold(u64::from(id) + 1, |it, shift| {
+            let it = it.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            it ^ it >> shift
+        });
+        let bounds =
+            std::iter::successors(Some(u64::MAX), |bound| Some(bound / self.spec.m as u64));
+        bounds.take(16).take_while(|bound| mixed <= *bound).count()
+    }
+
+    pub(super) fn insert(&mut self, space: &Space, id: Id) {
+        let (levels, from) = (self.levels_for(id), space.get(id));
+        place(&mut self.nodes, id);
+        // The node joins after all searches: an old link to its id must not lead a search to a node without links.
+        let mut chosen = Vec::new();
+        if let Some(entry) = self.entry {
+            let (mut budget, mut nearest) =
+                (Budget::new(&|| false), vec![space.neighbour(from, entry)]);
+            for level in (0..self.levels(entry)).rev() {
+                let effort =
+                    if level < levels { self.spec.ef_construction.max(self.spec.m) } else { 1 };
+                let walk = Walk { space, from, level, effort, filter: None };
+                nearest = self.walk(walk, nearest, &mut budget).expect("this budget never ends");
+                chosen.extend(
+                    (level < levels).then(|| (level, diverse(space, &nearest, self.spec.m))),
+                );
+            }
+        }
+        self.nodes[id as usize] = vec![0; self.start(levels)].into();
+        for (level, links) in chosen {
+            self.set_links(id, level, &links);
+            links.into_iter().for_each(|link| self.link(space, level, link, id));
+        }
+        if self.entry.is_none_or(|entry| levels > self.levels(entry)) {
+            self.entry = Some(id);
+        }
+    }
+
+    /// Adds a link. A full node chooses its links again.
+    fn link(&mut self, space: &Space, level: usize, id: Id, to: Id) {
+        let mut links = self.live_links(id, level);
+        links.extend((!links.contains(&to)).then_some(to));
+        if links.len() > self.capacity(level) {
+            let mut candidates =
+                Vec::from_iter(links.iter().map(|link| space.neighbour(space.get(id), *link)));
+            candidates.sort_unstable();
+            links = diverse(space, &candidates, self.capacity(level));
+        }
+        self.set_links(id, level, &links);
+    }
+
+    /// Each neighbour gets a link to the nearest other neighbour that it lacks, and a link back.
+    pub(super) fn remove(&mut self, space: &Space, id: Id) {
+        let by_level = Vec::from_iter((0..self.levels(id)).map(|level| self.live_links(id, level)));
+        self.nodes[id as usize] = Box::default();
+        for (level, neighbours) in by_level.iter().enumerate() {
+            for &neighbour in neighbours {
+                let (own, from) = (self.live_links(neighbour, level), space.get(neighbour));
+                self.set_links(neighbour, level, &own);
+                let others =
+                    neighbours.iter().filter(|other| **other != neighbour && !own.contains(other));
+                if let Some(nearest) = others.map(|other| space.neighbour(from, *other)).min() {
+                    self.link(space, level, neighbour, nearest.id);
+                    self.link(space, level, nearest.id, neighbour);
+                }
+            }
+        }
+        if self.entry == Some(id) {
+            let highest = || {
+                (0..self.nodes.len() as Id)
+                    .filter(|it| self.has(*it, 0))
+                    .max_by_key(|it| self.levels(*it))
+            };
+            self.entry = by_level.last().and_then(|peers| peers.first().copied()).or_else(highest);
+        }
+    }
+
+    /// Up to `effort` near nodes that pass the filter, nearest first.
+    pub(super) fn search(
+        &self,
+        space: &Space,
+        from: &[f32],
+        effort: usize,
+        filter: Option<&RoaringBitmap>,
+        budget: &mut Budget<'_>,
+    ) -> Result<Vec<Neighbour>, Halt> {
+        let Some(entry) = self.entry else { return Ok(Vec::new()) };
+        let mut nearest = vec![space.neighbour(from, entry)];
+        for level in (1..self.levels(entry)).rev() {
+            nearest =
+                self.walk(Walk { space, from, level, effort: 1, filter: None }, nearest, budget)?;
+        }
+        self.walk(Walk { space, from, level: 0, effort, filter }, nearest, budget)
+    }
+
+    fn walk(
+        &self,
+        walk: Walk<'_>,
+        starts: Vec<Neighbour>,
+        budget: &mut Budget<'_>,
+    ) -> Result<Vec<Neighbour>, Halt> {
+        let Walk { space, from, level, effort, filter } = walk;
+        let passes = |id: Id| filter.is_none_or(|filter| filter.contains(id));
+        let mut seen = vec![0_u64; self.nodes.len().div_ceil(64)];
+        let mut is_new = |id: Id| {
+            let (word, bit) = (&mut seen[id as usize / 64], 1 << (id % 64));
+            std::mem::replace(word, *word | bit) & bit == 0
+        };
+        let mut found: BinaryHeap<_> =
+            starts.iter().copied().filter(|it| is_new(it.id) && passes(it.id)).collect();
+        let (mut open, mut fresh) =
+            (BinaryHeap::from_iter(starts.into_iter().map(Reverse)), Vec::new());
+        let is_far = |found: &BinaryHeap<Neighbour>, node| {
+            found.len() >= effort && found.peek().is_some_and(|worst| node > *worst)
+        };
+        while let Some(Reverse(next)) = open.pop().filter(|next| !is_far(&found, next.0)) {
+            fresh.clear();
+            fresh.extend(
+                self.links(next.id, level)
+                    .iter()
+                    .filter(|id| is_new(**id) && self.has(**id, level)),
+            );
+            fresh.iter().for_each(|id| vector::prefetch(space.get(*id)));
+            budget.spend(2 * space.units() * (1 + fresh.len()))?;
+            for node in fresh.iter().map(|id| space.neighbour(from, *id)) {
+                if !is_far(&found, node) {
+                    open.push(Reverse(node));
+                    found.extend(passes(node.id).then_some(node));
+                    if found.len() > effort {
+                        found.pop();
+                    }
+                }
+            }
+        }
+        Ok(found.into_sorted_vec())
+    }
+
+    pub(super) fn memory_bytes(&self, nodes: usize) -> usize {
+        let node = base::allocation::size_class(self.start(1) * size_of::<Id>()) + size_of::<Id>();
+        nodes * node + self.nodes.capacity() * size_of::<Box<[Id]>>()
+    }
+}
+
+/// Chooses links in different directions: a candidate is left out if it is nearer to a chosen link than to the node.
+fn diverse(space: &Space, ascending: &[Neighbour], count: usize) -> Vec<Id> {
+    let mut chosen = Vec::new();
+    for candidate in ascending {
+        let is_covered = |link: &Id| {
+            space.neighbour(space.get(candidate.id), *link).distance < candidate.distance
+        };
+        if chosen.len() < count && (ascending.len() <= count || !chosen.iter().any(is_covered)) {
+            chosen.push(candidate.id);
+        }
+    }
+    chosen
+}

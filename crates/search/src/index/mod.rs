@@ -1,0 +1,332 @@
+//! The contents of one index.
+//!
+//! ```text
+//!   key <--> id          an id is used again as soon as its document has gone, so memory follows the number of documents
+//!   for each field       id --> its terms, numbers or vector; and term or number --> ids
+//! ```
+//!
+//! Invariant: a change of a document removes its old entries at once. Nothing waits for a collection of garbage.
+
+mod budget;
+mod graph;
+mod matching;
+mod numbers;
+mod scores;
+mod select;
+mod terms;
+pub(crate) mod vectors;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Slot, SlotSet, UnixMs};
+use roaring::RoaringBitmap;
+use slab::Slab;
+
+use crate::record::{Content, Record};
+use crate::schema::{Field, FieldKind, Flag, Schema};
+use crate::text;
+pub use budget::Halt;
+use numbers::Numbers;
+pub(crate) use numbers::distance as geo_distance;
+pub use scores::Counts;
+pub(crate) use select::{Hit, Order};
+pub use select::{Selected, Selection};
+use terms::Terms;
+use vectors::Vectors;
+
+type Id = u32;
+pub(crate) type Key = Arc<[u8]>;
+
+#[derive(Debug)]
+pub struct Index {
+    pub schema: Arc<Schema>,
+    documents: Slab<Document>,
+    ids: BTreeMap<Key, Id>,
+    columns: Vec<Column>,
+    /// The documents in the slots that the shard serves. Only these documents count.
+    visible: RoaringBitmap,
+    /// The words of the visible documents.
+    visible_words: u64,
+    /// `None`: all slots.
+    pub served: Option<Arc<SlotSet>>,
+    /// When a key, or one of its fields, expires.
+    deadlines: BTreeSet<(UnixMs, Id)>,
+    /// The keys that stay out, each with its slot and the reason.
+    failures: BTreeMap<Key, (Slot, String)>,
+    key_bytes: usize,
+}
+
+#[derive(Debug)]
+struct Document {
+    key: Key,
+    slot: Slot,
+    /// In all text fields.
+    words: u32,
+    deadline: Option<UnixMs>,
+}
+
+#[derive(Debug)]
+struct Column {
+    values: Values,
+    /// Only with INDEXMISSING.
+    missing: RoaringBitmap,
+    /// By id. Only for a tag or a text with SORTABLE.
+    sort_keys: Vec<Option<Box<[u8]>>>,
+    sort_key_bytes: usize,
+}
+
+#[derive(Debug)]
+enum Values {
+    Terms(Terms),
+    Numbers(Numbers),
+    Vectors(Vectors),
+}
+
+/// The place of a document in a list by id, which grows as needed.
+fn place<T: Default>(by_id: &mut Vec<T>, id: Id) -> &mut T {
+    if by_id.len() <= id as usize {
+        by_id.resize_with(id as usize + 1, T::default);
+    }
+    &mut by_id[id as usize]
+}
+
+impl Index {
+    pub(crate) fn new(schema: Arc<Schema>) -> Index {
+        Index {
+            columns: schema.fields.iter().map(Column::new).collect(),
+            schema,
+            documents: Slab::new(),
+            ids: BTreeMap::new(),
+            visible: RoaringBitmap::new(),
+            visible_words: 0,
+            served: None,
+            deadlines: BTreeSet::new(),
+            failures: BTreeMap::new(),
+            key_bytes: 0,
+        }
+    }
+
+    /// Makes the index agree with the present record of a key. `deadline`: when the key must be read again.
+    pub(crate) fn update(
+        &mut self,
+        key: &[u8],
+        slot: Slot,
+        record: Option<(Record<'_>, Option<UnixMs>)>,
+    ) {
+        let schema = Arc::clone(&self.schema);
+        self.failures.remove(key);
+        let Some((record, deadline)) = record else { return self.remove(key) };
+        let contents = match schema
+            .fields
+            .iter()
+            .map(|field| record.content(field))
+            .collect::<Result<Vec<_>, _>>()
+        {
+            Ok(contents) => contents,
+            Err(reason) => {
+                self.failures.insert(key.into(), (slot, reason));
+                return self.remove(key);
+            }
+        };
+        let id = self.ids.get(key).copied().unwrap_or_else(|| self.add(key, slot));
+        self.hide(id);
+        let columns = self.columns.iter_mut().zip(&schema.fields).zip(contents);
+        let words =
+            columns.map(|((column, field), content)| column.set(id, &schema, field, content));
+        let words = u32::try_from(words.sum::<usize>()).unwrap_or(u32::MAX);
+        let document = &mut self.documents[id as usize];
+        if let Some(old) = document.deadline {
+            self.deadlines.remove(&(old, id));
+        }
+        self.deadlines.extend(deadline.map(|at| (at, id)));
+        (document.slot, document.words, document.deadline) = (slot, words, deadline);
+        self.show_if_served(id);
+    }
+
+    fn add(&mut self, key: &[u8], slot: Slot) -> Id {
+        let key = Key::from(key);
+        self.key_bytes += key.len();
+        let id =
+            self.documents.insert(Document { key: key.clone(), slot, words: 0, deadline: None });
+        let id = Id::try_from(id).expect("a shard has fewer than 2^32 keys");
+        self.ids.insert(key, id);
+        id
+    }
+
+    fn remove(&mut self, key: &[u8]) {
+        let Some(id) = self.ids.remove(key) else { return };
+        self.hide(id);
+        for (column, field) in self.columns.iter_mut().zip(&self.schema.fields) {
+            column.set(id, &self.schema, field, Content::Missing);
+            column.missing.remove(id);
+        }
+        if let Some(at) = self.documents.remove(id as usize).deadline {
+            self.deadlines.remove(&(at, id));
+        }
+        self.key_bytes -= key.len();
+    }
+
+    fn hide(&mut self, id: Id) {
+        if self.visible.remove(id) {
+            self.visible_words -= u64::from(self.documents[id as usize].words);
+        }
+    }
+
+    fn show_if_served(&mut self, id: Id) {
+        let document = &self.documents[id as usize];
+        if self.serves(document.slot) {
+            self.visible.insert(id);
+            self.visible_words += u64::from(document.words);
+        }
+    }
+
+    fn serves(&self, slot: Slot) -> bool {
+        self.served.as_ref().is_none_or(|served| served.contains(slot))
+    }
+
+    pub(crate) fn serve(&mut self, served: Option<Arc<SlotSet>>) {
+        self.served = served;
+        let shown = || self.documents.iter().filter(|(_, document)| self.serves(document.slot));
+        let words = shown().map(|(_, document)| u64::from(document.words)).sum();
+        let ids = RoaringBitmap::from_sorted_iter(shown().map(|(id, _)| id as Id));
+        (self.visible, self.visible_words) = (ids.expect("the ids ascend"), words);
+    }
+
+    /// A key that has expired by `now`, or one of whose fields has.
+    pub(crate) fn due_key(&self, now: UnixMs) -> Option<Key> {
+        let (_, id) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
+        Some(self.documents[*id as usize].key.clone())
+    }
+
+    pub(crate) fn is_due(&self, key: &[u8], now: UnixMs) -> bool {
+        let deadline = || self.ids.get(key).and_then(|id| self.documents[*id as usize].deadline);
+        self.due_key(now).is_some() && deadline().is_some_and(|at| at <= now)
+    }
+
+    /// The vectors that are in no graph yet. A search scans these vectors.
+    pub(crate) fn unlinked(&self) -> u64 {
+        let of = |column: &Column| {
+            if let Values::Vectors(it) = &column.values { it.unlinked() } else { 0 }
+        };
+        self.columns.iter().map(of).sum()
+    }
+
+    /// Puts one vector into its graph.
+    pub(crate) fn link_next(&mut self) -> bool {
+        let link = |column: &mut Column| {
+            if let Values::Vectors(it) = &mut column.values { it.link_next() } else { false }
+        };
+        self.columns.iter_mut().any(link)
+    }
+
+    /// The documents in served slots.
+    #[expect(clippy::len_without_is_empty, reason = "no caller asks")]
+    pub fn len(&self) -> u64 {
+        self.visible.len()
+    }
+
+    /// The keys of the documents in served slots.
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.visible.iter().map(|id| &*self.documents[id as usize].key)
+    }
+
+    pub(crate) fn failures(&self) -> impl Iterator<Item = (&[u8], &str)> {
+        let served = self.failures.iter().filter(|(_, (slot, _))| self.serves(*slot));
+        served.map(|(key, (_, reason))| (&**key, reason.as_str()))
+    }
+
+    /// The distinct values of a tag field in served slots.
+    pub(crate) fn tags(&self, field: usize) -> impl Iterator<Item = &[u8]> {
+        self.terms(field).all_among(&self.visible)
+    }
+
+    /// About the memory of everything but the vectors, and of the vectors with their graphs.
+    pub(crate) fn memory_bytes(&self) -> (usize, usize) {
+        // A key has its count of owners, and a place in a tree that is two thirds full.
+        let own = self.documents.capacity() * (size_of::<Document>() + 8)
+            + self.ids.len() * 56
+            + self.key_bytes;
+        self.columns.iter().fold((own, 0), |(others, vectors), column| {
+            let others = others
+                + column.sort_keys.capacity() * size_of::<Box<[u8]>>()
+                + column.sort_key_bytes;
+            match &column.values {
+                Values::Terms(terms) => (others + terms.memory_bytes(), vectors),
+                Values::Numbers(numbers) => (others + numbers.memory_bytes(), vectors),
+                Values::Vectors(own) => (others, vectors + own.memory_bytes()),
+            }
+        })
+    }
+
+    fn terms(&self, field: usize) -> &Terms {
+        let Values::Terms(terms) = &self.columns[field].values else {
+            unreachable!("the parser checks types")
+        };
+        terms
+    }
+
+    fn numbers(&self, field: usize) -> &Numbers {
+        let Values::Numbers(numbers) = &self.columns[field].values else {
+            unreachable!("the parser checks types")
+        };
+        numbers
+    }
+
+    fn vectors(&self, field: usize) -> &Vectors {
+        let Values::Vectors(vectors) = &self.columns[field].values else {
+            unreachable!("the parser checks types")
+        };
+        vectors
+    }
+}
+
+impl Column {
+    fn new(field: &Field) -> Column {
+        let values = match field.kind {
+            FieldKind::Tag { .. } => Values::Terms(Terms::new(false)),
+            FieldKind::Text { .. } => Values::Terms(Terms::new(!field.has(Flag::NoStem))),
+            FieldKind::Numeric => Values::Numbers(Numbers::new(1)),
+            FieldKind::Geo => Values::Numbers(Numbers::new(2)),
+            FieldKind::Vector(spec) => Values::Vectors(Vectors::new(spec)),
+        };
+        Column { values, missing: RoaringBitmap::new(), sort_keys: Vec::new(), sort_key_bytes: 0 }
+    }
+
+    /// Returns the number of words, if the field is a text.
+    fn set(&mut self, id: Id, schema: &Schema, field: &Field, content: Content<'_>) -> usize {
+        if matches!(content, Content::Missing) && field.has(Flag::IndexMissing) {
+            self.missing.insert(id);
+        } else {
+            self.missing.remove(id);
+        }
+        match (&mut self.values, content) {
+            (Values::Numbers(numbers), Content::Numbers(new) | Content::Points(new)) => {
+                numbers.set(id, &new)
+            }
+            (Values::Numbers(numbers), _) => numbers.set(id, &[]),
+            (Values::Vectors(vectors), Content::Vector(new)) => vectors.set(id, Some(new)),
+            (Values::Vectors(vectors), _) => vectors.set(id, None),
+            (Values::Terms(terms), content) => {
+                let texts = if let Content::Texts(texts) = content { texts } else { Vec::new() };
+                if field.has(Flag::Sortable) {
+                    let new = texts.first().map(|text| sort_key(field, text));
+                    self.sort_key_bytes += new.as_ref().map_or(0, |it| it.len());
+                    let old = std::mem::replace(place(&mut self.sort_keys, id), new);
+                    self.sort_key_bytes -= old.map_or(0, |it| it.len());
+                }
+                if !field.has(Flag::NoIndex) {
+                    return terms.set_texts(id, schema, field, &texts);
+                }
+            }
+        }
+        0
+    }
+}
+
+fn sort_key(field: &Field, text: &[u8]) -> Box<[u8]> {
+    match field.has(Flag::Unnormalized) || field.has(Flag::CaseSensitive) {
+        true => text.into(),
+        false => text::lowercase(text).into(),
+    }
+}

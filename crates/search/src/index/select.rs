@@ -1,0 +1,265 @@
+//! Chooses the hits of a query from an index alone, so that another thread can do this work.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use base::SlotSet;
+use roaring::RoaringBitmap;
+
+use super::budget::{Budget, Halt};
+use super::{Counts, Id, Index, Key, Values};
+use crate::query::Query;
+use crate::value::Value;
+use crate::{IsOver, ROWS_MAX, error};
+
+/// The work that a request asks of an index.
+#[derive(Debug)]
+pub struct Selection {
+    pub(crate) query: Query,
+    /// INKEYS.
+    pub(crate) keys: Option<Vec<Vec<u8>>>,
+    pub(crate) order: Order,
+    /// The number of hits that can reach the reply. `None`: all hits.
+    pub(crate) wanted: Option<usize>,
+    /// The query has text terms, and their scores are used.
+    pub(crate) has_scores: bool,
+    /// Those of all shards. `None`: those of this index.
+    pub counts: Option<Counts>,
+    /// Only the counts are asked for.
+    pub only_counts: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Order {
+    Score,
+    Distance {
+        is_descending: bool,
+    },
+    /// By a field whose values the index has.
+    Column {
+        field: usize,
+        is_descending: bool,
+    },
+    /// By values that only the store has.
+    Unknown,
+}
+
+#[derive(Debug, Default)]
+pub struct Selected {
+    pub(crate) served: Option<Arc<SlotSet>>,
+    pub(crate) total: u64,
+    pub(crate) hits: Vec<Hit>,
+    /// Only if nothing else was asked for.
+    pub counts: Option<Counts>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Hit {
+    pub(crate) key: Key,
+    pub(crate) score: f64,
+    pub(crate) distance: Option<f32>,
+    /// Only for [`Order::Column`].
+    pub(crate) sort_key: Value,
+}
+
+#[derive(Clone, Copy)]
+struct Candidate {
+    id: Id,
+    score: f64,
+    distance: Option<f32>,
+}
+
+impl Selection {
+    pub fn needs_counts(&self) -> bool {
+        self.has_scores
+    }
+
+    /// Whether the values of all matches are read from the store, which then takes longer than the selection.
+    pub fn reads_all_matches(&self) -> bool {
+        !self.only_counts
+            && self.query.probe.is_none()
+            && (self.wanted.is_none() || self.order == Order::Unknown)
+    }
+}
+
+impl Selected {
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.hits.iter().map(|hit| &*hit.key)
+    }
+}
+
+/// A missing value comes last in both directions.
+fn directed<T>(
+    pair: [Option<T>; 2],
+    is_descending: bool,
+    compare: impl Fn(&T, &T) -> Ordering,
+) -> Ordering {
+    match pair {
+        [Some(a), Some(b)] if is_descending => compare(&b, &a),
+        [Some(a), Some(b)] => compare(&a, &b),
+        [a, b] => a.is_none().cmp(&b.is_none()),
+    }
+}
+
+impl Index {
+    pub fn select(&self, selection: &Selection, is_over: IsOver<'_>) -> Result<Selected, Halt> {
+        let (budget, filter) = (&mut Budget::new(is_over), &selection.query.filter);
+        let mut selected = Selected { served: self.served.clone(), ..Selected::default() };
+        if selection.only_counts {
+            return Ok(Selected { counts: Some(self.counts(filter, budget)?), ..selected });
+        }
+        let named = selection.keys.as_ref().map(|keys| {
+            RoaringBitmap::from_iter(keys.iter().filter_map(|key| self.ids.get(&key[..])))
+                & &self.visible
+        });
+        let mut matches = self.matches(filter, named.as_ref().unwrap_or(&self.visible), budget)?;
+        if selection.query.nearest.is_some() {
+            matches = self.nearest(&selection.query, &matches, budget)?;
+        }
+        selected.total = matches.len();
+        let candidates = self.best(selection, matches, budget)?;
+        if candidates.len() > ROWS_MAX {
+            let text = format_args!(
+                "the query reads more than {ROWS_MAX} documents of a shard. Use a narrower query, or sort by a field with SORTABLE"
+            );
+            return Err(Halt::Refused(error(text)));
+        }
+        let hit = |Candidate { id, score, distance }| {
+            let sort_key = match selection.order {
+                Order::Column { field, .. } => self.sort_key(field, id),
+                _ => Value::Null,
+            };
+            Hit { key: self.key(id).clone(), score, distance, sort_key }
+        };
+        Ok(Selected { hits: candidates.into_iter().map(hit).collect(), ..selected })
+    }
+
+    fn key(&self, id: Id) -> &Key {
+        &self.documents[id as usize].key
+    }
+
+    fn nearest(
+        &self,
+        query: &Query,
+        matches: &RoaringBitmap,
+        budget: &mut Budget<'_>,
+    ) -> Result<RoaringBitmap, Halt> {
+        let (wanted, probe) = query.nearest.zip(query.probe.as_ref()).expect("KNN has a vector");
+        let mut found =
+            self.vectors(probe.field).nearest(&probe.vector, wanted, matches, budget)?;
+        if found.len() > wanted.count {
+            let by_key = |a, b| self.key(a).cmp(self.key(b));
+            found.select_nth_unstable_by(wanted.count, |a, b| {
+                a.distance.total_cmp(&b.distance).then_with(|| by_key(a.id, b.id))
+            });
+        }
+        Ok(found.iter().take(wanted.count).map(|it| it.id).collect())
+    }
+
+    /// The matches that can reach the reply, in no order.
+    fn best(
+        &self,
+        selection: &Selection,
+        mut matches: RoaringBitmap,
+        budget: &mut Budget<'_>,
+    ) -> Result<Vec<Candidate>, Halt> {
+        let Selection { query, order, has_scores, .. } = selection;
+        // Another order applies only after the nearest of all shards are known.
+        let is_final =
+            query.nearest.is_none() || *order == Order::Distance { is_descending: false };
+        let wanted = selection.wanted.filter(|it| *it == 0 || is_final && *order != Order::Unknown);
+        let wanted = wanted.unwrap_or(usize::MAX).min(matches.len() as usize);
+        // Equal scores leave the order of the keys. Many matches are soon found in that order.
+        let is_dense =
+            matches.len().saturating_pow(2) > self.len().saturating_mul(8 * wanted as u64);
+        if wanted == 0 || *order == Order::Score && !has_scores && is_dense {
+            matches = self.first_by_key(&matches, wanted, budget)?;
+        }
+        budget.spend(matches.len() as usize)?;
+        let ids = Vec::from_iter(&matches);
+        let scores = match (has_scores, &selection.counts) {
+            (false, _) => Vec::new(),
+            (true, Some(counts)) => self.scores(&query.filter, counts, (&matches, &ids), budget)?,
+            (true, None) => self.scores(
+                &query.filter,
+                &self.counts(&query.filter, budget)?,
+                (&matches, &ids),
+                budget,
+            )?,
+        };
+        let (mut best, mut worst) = (Vec::new(), None);
+        let compare = |a: &Candidate, b: &Candidate| self.compare(*order, a, b);
+        for (at, id) in ids.into_iter().enumerate() {
+            let distance =
+                query.probe.as_ref().and_then(|it| self.vectors(it.field).distance(&it.vector, id));
+            let candidate = Candidate {
+                id,
+                score: scores.get(at).copied().unwrap_or(self.schema.score),
+                distance,
+            };
+            budget.spend(if distance.is_some() { 64 } else { 8 })?;
+            if worst.is_none_or(|worst| compare(&candidate, &worst).is_lt()) {
+                best.push(candidate);
+            }
+            if best.len() >= 2 * wanted + 64 {
+                worst = Some(*best.select_nth_unstable_by(wanted, compare).1);
+                best.truncate(wanted);
+            }
+        }
+        if best.len() > wanted {
+            best.select_nth_unstable_by(wanted, compare);
+            best.truncate(wanted);
+        }
+        Ok(best)
+    }
+
+    fn first_by_key(
+        &self,
+        matches: &RoaringBitmap,
+        count: usize,
+        budget: &mut Budget<'_>,
+    ) -> Result<RoaringBitmap, Halt> {
+        let (mut ids, mut found) = (self.ids.values(), Vec::new());
+        while found.len() < count
+            && let Some(id) = ids.next()
+        {
+            budget.spend(8)?;
+            found.extend(matches.contains(*id).then_some(*id));
+        }
+        Ok(found.into_iter().collect())
+    }
+
+    /// The order of the reply. [`crate::Part`] has the same order for the rows of several shards.
+    fn compare(&self, order: Order, a: &Candidate, b: &Candidate) -> Ordering {
+        let first = match order {
+            Order::Score | Order::Unknown => b.score.total_cmp(&a.score),
+            Order::Distance { is_descending } => {
+                directed([a.distance, b.distance], is_descending, f32::total_cmp)
+            }
+            Order::Column { field, is_descending } => match &self.columns[field].values {
+                Values::Numbers(numbers) => directed(
+                    [a, b].map(|it| numbers.of(it.id).first().map(|it| it + 0.0)),
+                    is_descending,
+                    f64::total_cmp,
+                ),
+                _ => {
+                    directed([a, b].map(|it| self.sort_text(field, it.id)), is_descending, Ord::cmp)
+                }
+            },
+        };
+        first.then_with(|| self.key(a.id).cmp(self.key(b.id)))
+    }
+
+    fn sort_text(&self, field: usize, id: Id) -> Option<&[u8]> {
+        self.columns[field].sort_keys.get(id as usize)?.as_deref()
+    }
+
+    fn sort_key(&self, field: usize, id: Id) -> Value {
+        match &self.columns[field].values {
+            Values::Numbers(numbers) => {
+                numbers.of(id).first().copied().map_or(Value::Null, Value::Number)
+            }
+            _ => self.sort_text(field, id).map_or(Value::Null, |text| Value::Text(text.to_vec())),
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! A query, with its fields resolved and its parameters put in.
+
+mod parse;
+
+use std::ops::Bound;
+
+use crate::text;
+use crate::value::Name;
+pub(crate) use parse::{Context, parse};
+
+#[derive(Debug)]
+pub(crate) struct Query {
+    pub(crate) filter: Node,
+    pub(crate) nearest: Option<Nearest>,
+    /// The vector whose distance each hit has.
+    pub(crate) probe: Option<Probe>,
+}
+
+/// KNN, for the vector of the probe.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Nearest {
+    pub(crate) count: usize,
+    /// EF_RUNTIME.
+    pub(crate) effort: Option<usize>,
+    pub(crate) is_exact: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Probe {
+    pub(crate) field: usize,
+    pub(crate) vector: Box<[f32]>,
+    /// The name of the distance in the reply.
+    pub(crate) name: Name,
+}
+
+/// A field is its position in the schema.
+#[derive(Debug)]
+pub(crate) enum Node {
+    All,
+    And(Vec<Node>),
+    /// Matches nothing if the list is empty.
+    Or(Vec<Node>),
+    Not(Box<Node>),
+    /// Matches everything, and only adds to scores.
+    Optional(Box<Node>),
+    Weighted(f64, Box<Node>),
+    Text(TextTerm),
+    Tags {
+        field: usize,
+        patterns: Vec<Pattern>,
+    },
+    Range {
+        field: usize,
+        low: Bound<f64>,
+        high: Bound<f64>,
+    },
+    Circle {
+        field: usize,
+        center: [f64; 2],
+        meters: f64,
+    },
+    Near {
+        field: usize,
+        vector: Box<[f32]>,
+        radius: f64,
+    },
+    Missing(usize),
+}
+
+/// One word, or the words of a phrase, in any of the fields. Each such term has its own count for scores.
+#[derive(Debug)]
+pub(crate) struct TextTerm {
+    pub(crate) fields: Vec<usize>,
+    pub(crate) words: Vec<Pattern>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Pattern {
+    Exact(Vec<u8>),
+    /// The word, and all words with the same stem.
+    Stemmed(Vec<u8>),
+    Prefix(Vec<u8>),
+    Glob(Vec<u8>),
+    Similar {
+        word: Vec<u8>,
+        edits: usize,
+    },
+}
+
+impl Pattern {
+    /// The beginning of all words that match.
+    pub(crate) fn prefix(&self) -> &[u8] {
+        match self {
+            Pattern::Exact(word) | Pattern::Prefix(word) => word,
+            Pattern::Glob(glob) => {
+                glob.split(|byte| b"*?\\".contains(byte)).next().unwrap_or_default()
+            }
+            Pattern::Stemmed(_) | Pattern::Similar { .. } => &[],
+        }
+    }
+
+    /// Whether a word that begins with [`Pattern::prefix`] matches. Stems are found by a table instead.
+    pub(crate) fn matches(&self, term: &[u8]) -> bool {
+        match self {
+            Pattern::Exact(word) | Pattern::Stemmed(word) => word == term,
+            Pattern::Prefix(_) => true,
+            Pattern::Glob(glob) => base::glob::matches(glob, term, false),
+            Pattern::Similar { word, edits } => text::is_similar(word, term, *edits),
+        }
+    }
+}
+
+impl Node {
+    pub(crate) const NOTHING: Node = Node::Or(Vec::new());
+
+    /// The terms that add to scores, each with its weight.
+    pub(crate) fn scored_terms(&self) -> Vec<(f64, &TextTerm)> {
+        match self {
+            Node::Text(term) => vec![(1.0, term)],
+            Node::And(nodes) | Node::Or(nodes) => {
+                nodes.iter().flat_map(Node::scored_terms).collect()
+            }
+            Node::Optional(node) => node.scored_terms(),
+            Node::Weighted(weight, node) => node
+                .scored_terms()
+                .into_iter()
+                .map(|(inner, term)| (weight * inner, term))
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+}

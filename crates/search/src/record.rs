@@ -1,0 +1,171 @@
+//! A hash or a JSON document, as an index and a query read it.
+
+use std::borrow::Cow;
+
+use base::UnixMs;
+use base::number::parse_double;
+use json::{Document, Json, Path};
+use store::hash::Visible;
+use store::{Entry, Typed};
+use wire::listpack::Element;
+
+use crate::index::vectors;
+use crate::schema::{Field, FieldKind, Schema};
+use crate::shown;
+use crate::value::{Fields, Value};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Record<'r> {
+    Hash(Visible<'r>),
+    Json(&'r Document),
+}
+
+/// The values of one field, in the form for its index.
+#[derive(Debug)]
+pub(crate) enum Content<'r> {
+    Missing,
+    Texts(Vec<Cow<'r, [u8]>>),
+    Numbers(Vec<f64>),
+    /// Latitude, longitude, latitude, ...
+    Points(Vec<f64>),
+    Vector(Box<[f32]>),
+}
+
+impl<'r> Record<'r> {
+    /// The record with the time at which the record changes by itself. `None`: the key is due, or of another type.
+    pub(crate) fn of(
+        entry: &'r Entry,
+        schema: &Schema,
+        now: UnixMs,
+    ) -> Option<(Record<'r>, Option<UnixMs>)> {
+        if entry.expiry().is_some_and(|at| at <= now) {
+            return None;
+        }
+        match entry.value() {
+            store::Value::Typed(Typed::Json(document)) if schema.is_json => {
+                Some((Record::Json(document), entry.expiry()))
+            }
+            store::Value::Hash(hash) if !schema.is_json && !hash.at(now).is_empty() => {
+                let of_field = hash.iter_deadlines().map(|(at, _)| at).find(|at| *at > now);
+                Some((Record::Hash(hash.at(now)), entry.expiry().into_iter().chain(of_field).min()))
+            }
+            _ => None,
+        }
+    }
+
+    /// The error is the reason why the document stays out of the index.
+    pub(crate) fn content(self, field: &Field) -> Result<Content<'r>, String> {
+        let content = match self {
+            Record::Hash(hash) => match hash.get(&field.identifier) {
+                None => Ok(Content::Missing),
+                Some(Element::Bytes(text)) => of_text(field.kind, text.into()),
+                Some(integer) => of_text(field.kind, integer.to_vec().into()),
+            },
+            Record::Json(document) => {
+                let path = Path::parse(&field.identifier).map_err(|why| why.to_string())?;
+                path.values(document)
+                    .map_err(|why| why.to_string())
+                    .and_then(|it| of_json(field.kind, &it))
+            }
+        };
+        content.map_err(|why| format!("field `{}`: {why}", shown(&field.name)))
+    }
+
+    /// The text of a field, or of the first match of a path. A string has no quotes.
+    pub(crate) fn text(self, identifier: &[u8]) -> Option<Vec<u8>> {
+        match self {
+            Record::Hash(hash) => hash.get(identifier).map(|value| value.to_vec()),
+            Record::Json(document) => {
+                match *Path::parse(identifier).ok()?.values(document).ok()?.first()? {
+                    Json::Null => None,
+                    Json::String(text) => Some(text.to_vec()),
+                    Json::Bool(is_true) => Some(vec![b'0' + u8::from(is_true)]),
+                    other => Some(other.text()),
+                }
+            }
+        }
+    }
+
+    /// Adds all fields of a hash, or the whole document as `$`. Names that `fields` has already are left out.
+    pub(crate) fn load_all(self, fields: &mut Fields) {
+        let known = fields.0.len();
+        let mut add = |name: &[u8], text| {
+            if fields.0[..known].iter().all(|(own, _)| **own != *name) {
+                fields.0.push((name.into(), Value::Text(text)));
+            }
+        };
+        match self {
+            Record::Hash(hash) => {
+                hash.iter().for_each(|(name, value)| add(&name.to_vec(), value.to_vec()))
+            }
+            Record::Json(document) => add(b"$", document.text()),
+        }
+    }
+}
+
+fn of_text(kind: FieldKind, text: Cow<'_, [u8]>) -> Result<Content<'_>, String> {
+    Ok(match kind {
+        FieldKind::Tag { .. } | FieldKind::Text { .. } => Content::Texts(vec![text]),
+        FieldKind::Numeric => {
+            let number = parse_double(&text)
+                .ok_or_else(|| format!("Invalid numeric value: '{}'", shown(&text)));
+            Content::Numbers(vec![number?])
+        }
+        FieldKind::Geo => Content::Points(point_of(&text)?.to_vec()),
+        FieldKind::Vector(spec) => Content::Vector(vectors::of_bytes(&spec, &text)?),
+    })
+}
+
+/// An array counts as its elements, and null as nothing.
+fn of_json<'r>(kind: FieldKind, matches: &[Json<'_>]) -> Result<Content<'r>, String> {
+    let mut values = Vec::new();
+    for value in matches {
+        match value {
+            Json::Array(array) => values.extend(array.iter()),
+            scalar => values.push(*scalar),
+        }
+    }
+    values.retain(|value| *value != Json::Null);
+    if values.is_empty() {
+        return Ok(Content::Missing);
+    }
+    let wrong = |value: Json<'_>| {
+        format!("a JSON {} does not fit a {} field", value.type_name(), kind.name())
+    };
+    let text = |value: &Json<'_>| match (*value, kind) {
+        (Json::String(text), _) => Ok(Cow::Owned(text.to_vec())),
+        (Json::Bool(_), FieldKind::Tag { .. }) => Ok(value.text().into()),
+        _ => Err(wrong(*value)),
+    };
+    let number = |value: &Json<'_>| {
+        if let Json::Number(it) = value { Ok(it.as_float()) } else { Err(wrong(*value)) }
+    };
+    let numbers = || values.iter().map(number).collect::<Result<Vec<f64>, _>>();
+    Ok(match kind {
+        FieldKind::Tag { .. } | FieldKind::Text { .. } => {
+            Content::Texts(values.iter().map(text).collect::<Result<_, _>>()?)
+        }
+        FieldKind::Numeric => Content::Numbers(numbers()?),
+        FieldKind::Geo => {
+            let points = values.iter().map(|value| point_of(&text(value)?));
+            Content::Points(points.collect::<Result<Vec<_>, _>>()?.concat())
+        }
+        FieldKind::Vector(spec) => {
+            Content::Vector(vectors::of_numbers(&spec, numbers()?.iter().map(|it| *it as f32))?)
+        }
+    })
+}
+
+/// Latitude and longitude of `longitude,latitude`.
+pub(crate) fn point_of(text: &[u8]) -> Result<[f64; 2], String> {
+    let mut numbers = text
+        .split(|byte| matches!(byte, b',' | b' '))
+        .filter(|it| !it.is_empty())
+        .map(parse_double);
+    match (numbers.next(), numbers.next(), numbers.next()) {
+        (Some(Some(longitude @ -180.0..=180.0)), Some(Some(latitude @ -90.0..=90.0)), None) => {
+            Ok([latitude, longitude])
+        }
+        _ => Err(format!("Invalid geo string: '{}'", shown(text))),
+    }
+}

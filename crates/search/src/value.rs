@@ -1,0 +1,155 @@
+//! The values in rows.
+
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use base::number::{format_double, parse_double};
+use wire::resp::reply::ReplyWriter;
+
+/// Rows share the names of their fields.
+pub(crate) type Name = Arc<[u8]>;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) enum Value {
+    #[default]
+    Null,
+    Number(f64),
+    Text(Vec<u8>),
+    /// Has no list inside.
+    List(Vec<Value>),
+}
+
+impl Value {
+    pub(crate) fn of_bool(is_true: bool) -> Value {
+        Value::Number(u8::from(is_true).into())
+    }
+
+    /// A text counts if it is a number.
+    pub(crate) fn as_number(&self) -> Option<f64> {
+        match self {
+            Value::Number(number) => Some(*number),
+            Value::Text(text) => parse_double(text),
+            Value::Null | Value::List(_) => None,
+        }
+    }
+
+    pub(crate) fn is_null(&self) -> bool {
+        matches!(self, Value::Null)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<Value>()
+            + match self {
+                Value::Null | Value::Number(_) => 0,
+                Value::Text(text) => text.len(),
+                Value::List(values) => values.iter().map(Value::bytes).sum(),
+            }
+    }
+
+    /// Nulls come last in both directions.
+    pub(crate) fn sort(&self, other: &Value, is_descending: bool) -> Ordering {
+        let order = self.cmp(other);
+        if is_descending && !self.is_null() && !other.is_null() { order.reverse() } else { order }
+    }
+
+    pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
+        match self {
+            Value::Null => reply.null(),
+            Value::Number(number) => reply.bulk(&number_text(*number)),
+            Value::Text(text) => reply.bulk(text),
+            Value::List(values) => {
+                reply.array(values.len());
+                values.iter().for_each(|value| value.write(reply));
+            }
+        }
+    }
+
+    fn rank(&self) -> u8 {
+        match self {
+            Value::Number(_) => 0,
+            Value::Text(_) => 1,
+            Value::List(_) => 2,
+            Value::Null => 3,
+        }
+    }
+}
+
+/// An integer in full, and any other number with 12 digits, as in Redis.
+pub(crate) fn number_text(number: f64) -> Vec<u8> {
+    let rounded = match number.fract() == 0.0 || !number.is_finite() {
+        true => number + 0.0,
+        false => format!("{number:.11e}").parse().unwrap_or(number),
+    };
+    format_double(rounded).to_vec()
+}
+
+/// Makes the two zeros equal, and all NaNs.
+fn canonical(number: f64) -> f64 {
+    if number.is_nan() { f64::NAN } else { number + 0.0 }
+}
+
+impl Ord for Value {
+    fn cmp(&self, other: &Value) -> Ordering {
+        match (self, other) {
+            (Value::Number(a), Value::Number(b)) => canonical(*a).total_cmp(&canonical(*b)),
+            (Value::Text(a), Value::Text(b)) => a.cmp(b),
+            (Value::List(a), Value::List(b)) => a.cmp(b),
+            _ => self.rank().cmp(&other.rank()),
+        }
+    }
+}
+
+impl PartialOrd for Value {
+    fn partial_cmp(&self, other: &Value) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Value {
+    fn eq(&self, other: &Value) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Value {}
+
+impl Hash for Value {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self {
+            Value::Null => state.write_u8(0),
+            Value::Number(number) => state.write_u64(canonical(*number).to_bits()),
+            Value::Text(text) => text.hash(state),
+            Value::List(values) => values.hash(state),
+        }
+    }
+}
+
+/// The named values of one hit or group, in the order of the reply.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Fields(pub(crate) Vec<(Name, Value)>);
+
+impl Fields {
+    pub(crate) fn get(&self, name: &[u8]) -> &Value {
+        self.0.iter().find(|(own, _)| **own == *name).map_or(&Value::Null, |(_, value)| value)
+    }
+
+    pub(crate) fn set(&mut self, name: &Name, value: Value) {
+        match self.0.iter_mut().find(|(own, _)| own == name) {
+            Some((_, old)) => *old = value,
+            None => self.0.push((name.clone(), value)),
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.iter().map(|(name, value)| size_of::<Name>() + name.len() + value.bytes()).sum()
+    }
+
+    pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
+        reply.map(self.0.len());
+        for (name, value) in &self.0 {
+            reply.bulk(name);
+            value.write(reply);
+        }
+    }
+}
