@@ -117,6 +117,7 @@ pub enum Items {
     },
     List(Vec<ListItem>),
     Set(Vec<Bytes>),
+    /// Also the figures of a Bloom filter.
     Hash(Vec<HashItem>),
     /// By score.
     Zset(Vec<ScoredItem>),

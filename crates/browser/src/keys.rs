@@ -34,7 +34,8 @@ const INFO_KEYS_MAX: usize = 50;
 const LIMIT_MAX: usize = 1000;
 
 /// The types that `type` can name.
-const KINDS: [&str; 7] = ["string", "list", "set", "zset", "hash", "stream", "ReJSON-RL"];
+const KINDS: [&str; 8] =
+    ["string", "list", "set", "zset", "hash", "stream", "ReJSON-RL", "MBbloom--"];
 
 /// A search for keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -41,7 +41,7 @@ const MASTERS: &str = "the config servers choose the masters: `pollux instance f
 const SLOTS: &str = "the config servers decide about nodes and slots: `pollux instance scale NAME`";
 const REPLICAS: &str = "it is for replicas. `pollux instance create NEW --from redis://HOST:PORT` makes an instance that follows a server";
 const MIGRATE: &str = "the node would connect to another server. Use DUMP here and RESTORE there";
-const MODULES: &str = "no module can be loaded. JSON and search are built in";
+const MODULES: &str = "no module can be loaded. JSON, search and Bloom filters are built in";
 
 pub(crate) fn right(spec: &CommandSpec) -> Right {
     if let Some(text) = instead(spec.name) {
@@ -196,7 +196,8 @@ mod tests {
              zrevrangebyscore zrevrank zscan zscore zunion \
              ft._list ft.aggregate ft.cursor ft.cursor|del ft.cursor|read ft.info ft.search \
              ft.tagvals json.arrindex json.arrlen json.debug json.debug|help json.debug|memory \
-             json.get json.mget json.objkeys json.objlen json.resp json.strlen json.type",
+             json.get json.mget json.objkeys json.objlen json.resp json.strlen json.type \
+             bf.card bf.debug bf.exists bf.info bf.mexists bf.scandump",
         ),
         (
             "operator",
@@ -217,7 +218,7 @@ mod tests {
              ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.create json.arrappend \
              json.arrinsert json.arrpop json.arrtrim json.clear json.del json.forget json.merge \
              json.mset json.numincrby json.nummultby json.numpowby json.set json.strappend \
-             json.toggle",
+             json.toggle bf.add bf.insert bf.loadchunk bf.madd bf.reserve",
         ),
         (
             "administrator",

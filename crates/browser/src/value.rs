@@ -84,6 +84,7 @@ pub async fn page(client: &InstanceClient, part: &Part) -> Result<ValuePage, Api
         "zset" => b"ZCARD",
         "hash" => b"HLEN",
         "stream" => b"XLEN",
+        "MBbloom--" => b"BF.CARD",
         _ => b"",
     };
     let (length, container) = match length {
@@ -101,6 +102,7 @@ pub async fn page(client: &InstanceClient, part: &Part) -> Result<ValuePage, Api
             "set" => reader.set().await?,
             "zset" => reader.sorted_set(length).await?,
             "hash" => reader.hash().await?,
+            "MBbloom--" => reader.filter().await?,
             _ => reader.stream().await?,
         };
         let (count, has_match) = read.keep_matches(&part.find);
@@ -344,6 +346,18 @@ impl Reader<'_> {
         let mut page = Elements::default();
         let items = page.take_pairs(items);
         Ok(Read { items: Items::Hash(items), cursor, cut: page.cut })
+    }
+
+    /// A Bloom filter cannot list its items, so its figures are shown like the fields of a hash.
+    async fn filter(&self) -> Result<Read, ApiError> {
+        let figures =
+            whole_items(self.send(&Batch::of(&[b"BF.INFO", &self.part.key])).await?.first())?;
+        let shown = |figure: Response| match figure {
+            Response::Integer(number) => Response::Bulk(number.to_string().into_bytes()),
+            other => Response::Bulk(text(&other).into_bytes()),
+        };
+        let items = Elements::default().take_pairs(figures.into_iter().map(shown).collect());
+        Ok(Read { items: Items::Hash(items), cursor: String::new(), cut: Vec::new() })
     }
 
     async fn groups(&self) -> Result<Vec<StreamGroup>, ApiError> {

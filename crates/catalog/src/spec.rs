@@ -250,6 +250,7 @@ bit_set! {
         Scripting = "scripting",
         Json = "json",
         Search = "search",
+        Bloom = "bloom",
     }
 }
 
@@ -316,6 +317,7 @@ pub enum Find {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Group {
     Bitmap,
+    Bloom,
     Cluster,
     Connection,
     Generic,
@@ -339,6 +341,7 @@ impl Group {
     pub fn name(self) -> &'static str {
         match self {
             Group::Bitmap => "bitmap",
+            Group::Bloom => "bf",
             Group::Cluster => "cluster",
             Group::Connection => "connection",
             Group::Generic => "generic",

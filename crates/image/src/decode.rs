@@ -33,6 +33,7 @@ pub fn body<'v>(value: &'v mut Value, limits: &Thresholds) -> Option<Body<'v>> {
             Body::Stream(Stream::load(*parts)?)
         }
         Value::Json(text) => Body::Typed(Typed::Json(Document::parse(text).ok()?)),
+        Value::Bloom(edit) => Body::Typed(Typed::Bloom(store::bloom::Filter::create(edit)?)),
     };
     let is_empty = match &body {
         Body::Int(_) | Body::Inline(_) | Body::Large(_) | Body::Stream(_) | Body::Typed(_) => false,
@@ -143,6 +144,7 @@ pub fn to_shard(value: &mut Value, lead_ms: i64) {
         | Value::Hash(_)
         | Value::HashListpack(_)
         | Value::Json(_)
+        | Value::Bloom(_)
         | Value::Zset(_)
         | Value::ZsetListpack(_) => {}
     }

@@ -53,10 +53,18 @@ pub(super) fn put(writer: &mut Writer, head: &Head<'_>, value: Value<'_>, times:
             }
         },
         Value::Stream(stream) => put_stream(writer, head, stream, times),
-        Value::Typed(Typed::Json(document)) => {
-            writer.begin_json(head);
-            writer.json_text(&document.text());
+        Value::Typed(typed) => {
+            writer.begin_typed(head);
+            put_typed(writer, typed);
         }
+    }
+}
+
+/// The part after the head.
+pub(super) fn put_typed(writer: &mut Writer, typed: &Typed) {
+    match typed {
+        Typed::Json(document) => writer.json(&document.text()),
+        Typed::Bloom(filter) => writer.bloom(filter.header(), filter.bits()),
     }
 }
 

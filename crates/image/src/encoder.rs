@@ -248,11 +248,11 @@ impl Encoder {
                 self.push_trunk(content, left_bytes());
                 return;
             }
-            Value::Typed(typed @ store::Typed::Json(document)) if typed.is_large() => {
-                self.trunk.begin_json(&head);
+            Value::Typed(typed) if typed.is_large() => {
+                self.trunk.begin_typed(&head);
                 self.step_bytes += PIECE_BYTES;
                 let head = self.trunk.take_records();
-                self.push_trunk(Content::Json(head, document.clone()), left_bytes());
+                self.push_trunk(Content::Typed(head, typed.clone()), left_bytes());
                 return;
             }
             value => encode::put(&mut self.trunk, &head, value, self.times),

@@ -5,14 +5,13 @@
 //!   a large value     Strand  [select | head | elements] [elements] ... [elements, end]
 //!                             its deadlines, if it is a hash with some, are a section before it
 //!   lists, streams    Trunk   [select | head] + nodes, shared with the store: encoded by the writing thread
-//!   a large document  Trunk   [select | head] + the shared document: printed by the writing thread
+//!   document, filter  Trunk   [select | head] + the shared value, if large: encoded by the writing thread
 //! ```
 //!
 //! Invariants
 //! - Each piece of the trunk, and the first section of each strand, begins by selecting its database.
 //! - Pieces of a section are numbered by their order in the file. They may arrive in another order.
 
-use json::Document;
 use store::list::SharedList;
 use store::stream::SharedNodes;
 use store::{Held, SnapshotMemory, StrandId};
@@ -58,8 +57,8 @@ pub(super) enum Content {
     List(Records, SharedList),
     /// Head, nodes, what follows the nodes.
     Stream(Box<(Records, SharedNodes, Records)>),
-    /// Head, document.
-    Json(Records, Document),
+    /// Head, value.
+    Typed(Records, store::Typed),
 }
 
 /// Shared nodes are encoded in chunks of this many bytes.
@@ -88,7 +87,7 @@ impl Piece {
             Content::Records(_) => 1,
             Content::List(_, nodes) => nodes.len(),
             Content::Stream(parts) => parts.1.iter().len(),
-            Content::Json(..) => usize::MAX,
+            Content::Typed(..) => usize::MAX,
         }
     }
 }
@@ -97,7 +96,7 @@ impl Content {
     /// Shared nodes count only with their pointers.
     fn memory_bytes(&self) -> usize {
         match self {
-            Content::Records(records) | Content::Json(records, _) => records.memory_bytes(),
+            Content::Records(records) | Content::Typed(records, _) => records.memory_bytes(),
             Content::List(head, nodes) => head.memory_bytes() + nodes.len() * size_of::<usize>(),
             Content::Stream(parts) => {
                 let (head, nodes, rest) = &**parts;
@@ -116,9 +115,9 @@ impl Content {
         let mut writer = Writer::for_records(is_compressing);
         match self {
             Content::Records(records) => take(records),
-            Content::Json(head, document) => {
+            Content::Typed(head, typed) => {
                 take(head)?;
-                writer.json_text(&document.text());
+                crate::encode::put_typed(&mut writer, &typed);
                 take(writer.take_records())
             }
             Content::List(head, nodes) => {

@@ -105,7 +105,7 @@ fn content(value: Value<'_>) -> String {
             .iter()
             .map(|(score, member)| format!("{}={score}", text(member.to_vec())))
             .collect(),
-        Value::Stream(_) => vec![format!("{:x}", store::digest::of_value(value))],
+        Value::Stream(_) | Value::Typed(_) => vec![format!("{:x}", store::digest::of_value(value))],
     };
     items.sort();
     items.join(" ")

@@ -26,6 +26,7 @@ mod interest;
 mod log;
 mod look;
 mod marks;
+mod modules;
 mod notify;
 mod parts;
 mod regroup;
@@ -153,6 +154,8 @@ pub struct Keyspace {
     pub(crate) keeps_producers: bool,
     /// Every process of the instance can read JSON documents.
     pub(crate) takes_json: bool,
+    /// The same for Bloom filters.
+    pub(crate) takes_filters: bool,
     /// The same for the definitions of indexes.
     pub(crate) takes_indexes: bool,
     /// Of the running command.
@@ -206,6 +209,7 @@ impl Keyspace {
             default_window: Window::default(),
             keeps_producers: true,
             takes_json: true,
+            takes_filters: true,
             takes_indexes: true,
             removed: removed::Removed::default(),
         }
@@ -222,6 +226,7 @@ impl Keyspace {
         // An instance gets this parameter only when all processes have its capability.
         self.keeps_producers = !is_member || settings.redis_version.is_some();
         self.takes_json = !is_member || settings.is_json_enabled;
+        self.takes_filters = !is_member || settings.is_bloom_enabled;
         self.takes_indexes = !is_member || settings.is_search_enabled;
     }
 
@@ -270,19 +275,6 @@ impl Keyspace {
     /// For loading, snapshots and settings; commands use [`Keyspace::apply`].
     pub fn store_mut(&mut self) -> &mut Store {
         &mut self.store
-    }
-
-    /// The data as search indexes read it.
-    pub(crate) fn for_indexes(&mut self) -> search::Shard<'_> {
-        let (now, served, hidden) =
-            (self.now, self.served.clone(), tentative::HIDDEN_MARK.as_bytes());
-        search::Shard { store: &mut self.store, now, served, hidden }
-    }
-
-    /// The modules of Redis whose commands take new data here.
-    pub(crate) fn modules(&self) -> Vec<&'static str> {
-        let modules = [("ReJSON", self.takes_json), ("search", self.takes_indexes)];
-        modules.into_iter().filter_map(|(name, is_on)| is_on.then_some(name)).collect()
     }
 
     pub fn stream(&self) -> &Stream {

@@ -40,6 +40,8 @@ pub(crate) struct Searches {
     pub(crate) waits: BTreeMap<Token, Wait>,
     /// The wait of the command that runs again at this moment.
     pub(crate) resumed: Option<Wait>,
+    /// The checksum of the key groups that a query has last seen while no transaction could change them.
+    pub(crate) settled_grouping: u64,
     thread: Option<Sender<Job>>,
 }
 
@@ -52,6 +54,8 @@ pub(crate) struct Wait {
     pub(crate) index: u64,
     /// The selections that the thread has begun for this query.
     pub(crate) attempts: u8,
+    /// The checksum of the key groups when the query began.
+    pub(crate) grouping: Option<u64>,
     pub(crate) running: Option<Running>,
 }
 

@@ -115,7 +115,7 @@ macro_rules! variants {
 
 pub(crate) use {fields, variants};
 
-variants!(Kind { 0 => String, 1 => List, 2 => Hash, 3 => Set, 4 => Zset, 5 => Stream, 6 => Json });
+variants!(Kind { 0 => String, 1 => List, 2 => Hash, 3 => Set, 4 => Zset, 5 => Stream, 6 => Json, 7 => Bloom });
 variants!(End { 0 => Head, 1 => Tail });
 
 /// Implements [`Field`] for a type that is written as another one.

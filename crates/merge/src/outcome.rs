@@ -165,6 +165,7 @@ impl Target<'_> {
                 let edit = &json::Edit::of_whole(value);
                 self.apply(&Effect::Typed { key, kind: DataType::Json, edit });
             }
+            Kind::Bloom => self.apply(&Effect::Typed { key, kind: DataType::Bloom, edit: value }),
             Kind::List => unreachable!("the elements of a list have no names"),
         }
     }
@@ -181,7 +182,7 @@ impl Target<'_> {
             }
         }
         self.apply(&match kind {
-            Kind::String | Kind::List | Kind::Json => Effect::Delete { key },
+            Kind::String | Kind::List | Kind::Json | Kind::Bloom => Effect::Delete { key },
             Kind::Hash => Effect::HashDelete { key, fields: names },
             Kind::Set => Effect::SetRemove { key, members: names },
             Kind::Zset => Effect::ZsetRemove { key, members: names },

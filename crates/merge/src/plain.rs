@@ -37,6 +37,7 @@ pub(crate) fn get(stored: Option<Value<'_>>, element: &Element<'_>) -> Option<Ve
         Value::List(_) => None,
         Value::String(string) => Some(string.text(&mut itoa::Buffer::new()).to_vec()),
         Value::Typed(Typed::Json(document)) => Some(Packed::of(document.root()).into_bytes()),
+        Value::Typed(Typed::Bloom(filter)) => Some(filter.to_edit()),
         Value::Hash(hash) => hash.get(name).map(|value| value.to_vec()),
         Value::Set(set) => set.contains(name).then(Vec::new),
         Value::Zset(zset) => zset.score(name).map(|score| score.to_le_bytes().to_vec()),
@@ -71,7 +72,7 @@ pub(crate) fn field_deadline(stored: Option<Value<'_>>, field: &[u8]) -> Option<
 pub(crate) fn is_name(Element { kind, name }: &Element<'_>) -> bool {
     match kind {
         Kind::List => false,
-        Kind::String | Kind::Json => name.is_empty(),
+        Kind::String | Kind::Json | Kind::Bloom => name.is_empty(),
         Kind::Hash | Kind::Set | Kind::Zset => true,
         Kind::Stream => {
             name.is_empty()
@@ -87,6 +88,7 @@ pub(crate) fn is_value(element: &Element<'_>, value: &[u8]) -> bool {
             Kind::String | Kind::Hash | Kind::List => true,
             Kind::Zset => score_of(value).is_some(),
             Kind::Json => Packed::read(value).is_some(),
+            Kind::Bloom => store::bloom::Filter::is_whole(value),
             Kind::Stream if !element.name.is_empty() => {
                 id_of(&element.name).is_some() && pairs_of(value).is_some()
             }

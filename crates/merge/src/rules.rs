@@ -3,7 +3,9 @@
 use std::ops::Range;
 
 use json::{Changes, Packed};
+use store::bloom::Filter;
 use store::{Kind, List, Typed, Value};
+use wire::data_type::DataType;
 use wire::effect::{Aspect, Effect, End, Expiry, Scope};
 use wire::listpack::{Listpack, TextBuffer};
 use wire::stream::{Node, StreamId};
@@ -53,6 +55,10 @@ pub enum Refusal {
     TooLarge,
     #[error("counters of a global instance stay between -1.7e21 and 1.7e21")]
     OutOfRange,
+    #[error(
+        "regions cannot merge the items of a Bloom filter. Use a key that the global instance does not share"
+    )]
+    Filter,
     /// Clients never see this: the kernel holds their commands.
     #[error("the slot is being moved to another shard")]
     Fenced,
@@ -122,7 +128,11 @@ pub(crate) fn translate<'a>(
         Effect::ListPush { end, ref values, .. } => {
             draft.push(end, values.iter().copied().map(Bytes::Borrowed).collect());
         }
-        Effect::Typed { edit, .. } => edit_document(draft, edit)?,
+        Effect::Typed { kind: DataType::Json, edit, .. } => edit_document(draft, edit)?,
+        Effect::Typed { kind: DataType::Bloom, edit, .. } if Filter::is_whole(edit) => {
+            draft.put(Element::new(Kind::Bloom, &[]), Bytes::from(edit), false);
+        }
+        Effect::Typed { kind: DataType::Bloom, .. } => return Err(Refusal::Filter),
         _ => match draft.stored {
             Some(Value::List(list)) => translate_list(effect, list, draft)?,
             _ => translate_stream(effect, draft),

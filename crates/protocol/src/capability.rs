@@ -108,6 +108,8 @@ capabilities! {
     Json = "json", [Agent, Node, Proxy];
     /// The parameters `enable-search` and `search-timeout`, and definitions of indexes in the log.
     Search = "search", [Agent, Node, Proxy];
+    /// The parameter `enable-bloom`, and Bloom filters in the log and in images.
+    Bloom = "bloom", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -1,13 +1,13 @@
 //! The share of one shard in the answer to a request, and its bytes on the way through a proxy.
 //!
-//! Invariant: a part names the slots that it covers. So the parts of an answer prove that no key is missing or counted twice.
+//! Invariant: a part names its slots and its key groups. So the parts of an answer prove that no key is missing or counted twice.
 
 use base::number::parse_double;
 use base::{SlotSet, UnixMs};
 use store::Db;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
-use crate::index::{Hit, Index, Order, Selected, Selection};
+use crate::index::{Counts, Hit, Index, Order, Selected, Selection};
 use crate::indexes::Resolved;
 use crate::record::Record;
 use crate::request::{Kind, Load, Request};
@@ -19,6 +19,8 @@ use crate::{IsOver, ROWS_BYTES_MAX, ROWS_MAX, Result, TIMEOUT, error, shown};
 pub struct Part {
     /// `None`: all slots.
     pub(crate) slots: Option<SlotSet>,
+    /// The checksum of the shard's key groups, which decide the slot of each key.
+    pub grouping: u64,
     /// The checksum of the definition.
     pub(crate) definition: u64,
     pub(crate) total: u64,
@@ -183,7 +185,21 @@ impl Part {
             each(&mut rows, &|row, record| reading.fill(row, record))?;
         }
         let slots = selected.served.as_deref().cloned();
-        Ok(Part { slots, definition: resolved.checksum(), total: selected.total, nearest, rows })
+        let (definition, total) = (resolved.checksum(), selected.total);
+        Ok(Part { slots, grouping: 0, definition, total, nearest, rows })
+    }
+
+    /// For the round before a query with scores. The key of the only row has the counts.
+    pub fn of_counts(selected: &Selected) -> Option<Part> {
+        let rows = vec![Row { key: selected.counts.as_ref()?.encode(), ..Row::default() }];
+        Some(Part { slots: selected.served.as_deref().cloned(), rows, ..Part::default() })
+    }
+
+    /// The sum of the counts in such parts.
+    pub fn counts(parts: &[Part]) -> Counts {
+        Counts::sum(&Vec::from_iter(
+            parts.iter().flat_map(|part| &part.rows).map(|row| &row.key[..]),
+        ))
     }
 
     /// For FT.TAGVALS. Each tag is the key of a row.
@@ -212,7 +228,7 @@ impl Part {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put_bytes(&mut out, self.slots.as_ref().unwrap_or(&SlotSet::all()).to_string().as_bytes());
-        [self.definition, self.total, self.nearest.map_or(0, |count| count + 1)]
+        [self.grouping, self.definition, self.total, self.nearest.map_or(0, |count| count + 1)]
             .into_iter()
             .for_each(|it| put_u64(&mut out, it));
         for row in &self.rows {
@@ -233,8 +249,8 @@ impl Part {
     pub fn decode(mut bytes: &[u8]) -> Option<Part> {
         let (input, mut size) = (&mut bytes, 0);
         let slots = Some(str::from_utf8(take_bytes(input)?).ok()?.parse().ok()?);
-        let (definition, total, nearest) =
-            (take_u64(input)?, take_u64(input)?, take_u64(input)?.checked_sub(1));
+        let (grouping, definition, total, nearest) =
+            (take_u64(input)?, take_u64(input)?, take_u64(input)?, take_u64(input)?.checked_sub(1));
         let mut rows = Vec::<Row>::new();
         while !input.is_empty() {
             let (key, score) = (take_bytes(input)?.to_vec(), take_value(input)?.as_number()?);
@@ -255,7 +271,7 @@ impl Part {
                 rows.push(Row { key, score, distance, sort_key, fields: Fields(fields) })
             })?;
         }
-        Some(Part { slots, definition, total, nearest, rows })
+        Some(Part { slots, grouping, definition, total, nearest, rows })
     }
 }
 

@@ -13,7 +13,7 @@ use crate::value::{Fields, Value, number_text};
 use crate::{IsOver, Result, error, info};
 
 impl Part {
-    /// Whether the parts cover each slot exactly once.
+    /// Whether the parts cover each slot exactly once, and agree about the slots of keys.
     pub fn fit(parts: &[Part]) -> bool {
         let (mut covered, mut count) = (SlotSet::default(), 0);
         for part in parts {
@@ -21,7 +21,8 @@ impl Part {
             covered.toggle(slots);
             count += slots.len();
         }
-        count == Slot::COUNT && covered.len() == count
+        let has_one_grouping = parts.iter().all(|part| part.grouping == parts[0].grouping);
+        count == Slot::COUNT && covered.len() == count && has_one_grouping
     }
 }
 

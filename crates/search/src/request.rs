@@ -34,6 +34,8 @@ pub struct Request<'a> {
     /// FILTER and GEOFILTER, as queries.
     filters: Vec<Vec<u8>>,
     keys: Option<&'a [&'a [u8]]>,
+    /// Refused only if scores are used, because redis-py names TFIDF in each aggregation.
+    other_scorer: Option<&'a [u8]>,
     pub(crate) page: Page<'a>,
     pub(crate) pipeline: Pipeline<'a>,
 }
@@ -94,9 +96,19 @@ impl<'a> Request<'a> {
             Context { is_dialect_1: true, ..Context::default() },
             Page { range: 0..10, ..Page::default() },
         );
-        let (timeout_ms, filters, keys, pipeline) = Default::default();
-        let mut request =
-            Request { kind, index, timeout_ms, subject, context, filters, keys, page, pipeline };
+        let (timeout_ms, filters, keys, other_scorer, pipeline) = Default::default();
+        let mut request = Request {
+            kind,
+            index,
+            timeout_ms,
+            subject,
+            context,
+            filters,
+            keys,
+            other_scorer,
+            page,
+            pipeline,
+        };
         while !words.is_empty() {
             match kind {
                 Kind::Info | Kind::TagValues => return words.unknown(),
@@ -128,9 +140,8 @@ impl<'a> Request<'a> {
             self.timeout_ms =
                 Some(if ms == 0 { TIMEOUT_MS_MAX } else { ms.min(TIMEOUT_MS_MAX) } as u64);
         } else if words.eat("SCORER") {
-            if !words.eat("BM25STD") {
-                return Err(not_built(format_args!("SCORER {}", shown(words.word("SCORER")?))));
-            }
+            self.other_scorer =
+                Some(words.word("SCORER")?).filter(|it| !it.eq_ignore_ascii_case(b"BM25STD"));
         } else if words.eat("LANGUAGE") {
             parse_language(words)?;
         } else if words.eat("VERBATIM") {
@@ -218,6 +229,9 @@ impl<'a> Request<'a> {
                 )
             }
         };
+        if let Some(scorer) = self.other_scorer.filter(|_| uses_scores) {
+            return Err(not_built(format_args!("SCORER {}", shown(scorer))));
+        }
         let has_scores = uses_scores && !query.filter.scored_terms().is_empty();
         let keys = self.keys.map(|keys| keys.iter().map(|key| key.to_vec()).collect());
         Ok(Selection { query, keys, order, wanted, has_scores, counts: None, only_counts: false })

@@ -25,10 +25,11 @@ impl Value {
         Value::Number(u8::from(is_true).into())
     }
 
-    /// A text counts if it is a number.
+    /// A text counts if it is a number. As in Redis, the empty text is 0.
     pub(crate) fn as_number(&self) -> Option<f64> {
         match self {
             Value::Number(number) => Some(*number),
+            Value::Text(text) if text.is_empty() => Some(0.0),
             Value::Text(text) => parse_double(text),
             Value::Null | Value::List(_) => None,
         }
@@ -77,11 +78,10 @@ impl Value {
 
 /// An integer in full, and any other number with 12 digits, as in Redis.
 pub(crate) fn number_text(number: f64) -> Vec<u8> {
-    let rounded = match number.fract() == 0.0 || !number.is_finite() {
-        true => number + 0.0,
-        false => format!("{number:.11e}").parse().unwrap_or(number),
-    };
-    format_double(rounded).to_vec()
+    if number.fract() == 0.0 && number.abs() < i64::MAX as f64 {
+        return (number as i64).to_string().into_bytes();
+    }
+    format_double(format!("{number:.11e}").parse().unwrap_or(number)).to_vec()
 }
 
 /// Makes the two zeros equal, and all NaNs.

@@ -104,6 +104,10 @@ fn of_value_with(value: Value<'_>, times: Times) -> u64 {
             .fold(0, u64::wrapping_add),
         Value::Stream(stream) => of_stream(stream, times),
         Value::Typed(Typed::Json(document)) => of_string(&document.text()),
+        Value::Typed(Typed::Bloom(filter)) => filter
+            .chunks(PIECE_BYTES)
+            .map(|(next, bytes)| of_piece(next, &bytes))
+            .fold(0, u64::wrapping_add),
     }
 }
 

@@ -10,6 +10,7 @@
 
 pub mod access;
 pub mod apply;
+pub mod bloom;
 mod db;
 pub mod defrag;
 pub mod dict;

@@ -46,12 +46,14 @@ pub enum Kind {
     Zset,
     Stream,
     Json,
+    Bloom,
 }
 
 impl From<DataType> for Kind {
     fn from(data_type: DataType) -> Kind {
         match data_type {
             DataType::Json => Kind::Json,
+            DataType::Bloom => Kind::Bloom,
         }
     }
 }
@@ -67,6 +69,7 @@ impl Kind {
             Kind::Zset => "zset",
             Kind::Stream => "stream",
             Kind::Json => DataType::Json.name(),
+            Kind::Bloom => DataType::Bloom.name(),
         }
     }
 }

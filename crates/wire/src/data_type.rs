@@ -4,6 +4,7 @@
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DataType {
     Json,
+    Bloom,
 }
 
 impl DataType {
@@ -11,6 +12,7 @@ impl DataType {
     pub const fn name(self) -> &'static str {
         match self {
             DataType::Json => "ReJSON-RL",
+            DataType::Bloom => "MBbloom--",
         }
     }
 }

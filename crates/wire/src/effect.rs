@@ -394,8 +394,12 @@ impl<'a> Effect<'a> {
                 put_bytes(out, definition);
             }
             Effect::IndexDelete { name } => tagged(out, tag::INDEX_DELETE, name),
-            Effect::Typed { key, kind: DataType::Json, edit } => {
-                tagged(out, tag::JSON, key);
+            Effect::Typed { key, kind, edit } => {
+                let tag = match kind {
+                    DataType::Json => tag::JSON,
+                    DataType::Bloom => tag::BLOOM,
+                };
+                tagged(out, tag, key);
                 put_bytes(out, edit);
             }
             Effect::DigestBegin { at, order } => {
@@ -578,8 +582,9 @@ fn decode_body<'a>(tag: u8, input: &mut &'a [u8]) -> Result<Effect<'a>, EffectEr
         tag::FUNCTION_FLUSH => Effect::FunctionFlush,
         tag::INDEX_SET => Effect::IndexSet { name: input.bytes()?, definition: input.bytes()? },
         tag::INDEX_DELETE => Effect::IndexDelete { name: input.bytes()? },
-        tag::JSON => {
-            Effect::Typed { key: input.bytes()?, kind: DataType::Json, edit: input.bytes()? }
+        tag::JSON | tag::BLOOM => {
+            let kind = if tag == tag::JSON { DataType::Json } else { DataType::Bloom };
+            Effect::Typed { key: input.bytes()?, kind, edit: input.bytes()? }
         }
         tag::DIGEST_BEGIN => Effect::DigestBegin { at: input.number()?, order: input.number()? },
         tag::DIGEST_END => Effect::DigestEnd { at: input.number()?, digests: input.bytes()? },

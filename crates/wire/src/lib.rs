@@ -4,6 +4,7 @@
 //! - Nothing here owns a socket or a file.
 //! - No allocation by a length that was not bounded by what is there to read.
 
+pub mod bloom;
 pub mod data_type;
 pub mod effect;
 pub mod frame;

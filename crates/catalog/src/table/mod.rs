@@ -1,6 +1,7 @@
 //! The table: one row a command, one file a group; a container is followed by its subcommands.
 
 mod bitmap;
+mod bloom;
 mod cluster;
 mod connection;
 mod generic;
@@ -23,6 +24,7 @@ use crate::spec::{CommandId, CommandSpec, Group};
 
 const GROUPS: &[(Group, &[CommandSpec])] = &[
     (Group::Bitmap, bitmap::ROWS),
+    (Group::Bloom, bloom::ROWS),
     (Group::Cluster, cluster::ROWS),
     (Group::Connection, connection::ROWS),
     (Group::Generic, generic::ROWS),

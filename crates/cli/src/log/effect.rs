@@ -2,6 +2,8 @@
 
 use base::UnixMs;
 use json::Change;
+use wire::bloom::Step;
+use wire::data_type::DataType;
 use wire::effect::{Effect, End, Expiry, ProducersChange, Scope};
 
 use crate::out::utc;
@@ -65,6 +67,19 @@ pub(super) fn tell<'a>(effect: &Effect<'a>) -> Told<'a> {
     Told { name, keys, words, is_of_databases }
 }
 
+fn filter_edit(edit: &[u8]) -> Vec<Word<'_>> {
+    let words = |step| match step {
+        Step::Create(header) => [plain("create"), named("bytes", header.bytes())],
+        Step::Reshape(header) => [plain("reshape"), named("bytes", header.bytes())],
+        Step::Write { offset, bytes } => [named("write", offset), Word::Bytes(bytes)],
+        Step::Add(item) => [plain("add"), Word::Bytes(item)],
+    };
+    Step::all(edit).map_or_else(
+        || vec![plain("malformed")],
+        |steps| steps.into_iter().flat_map(words).collect(),
+    )
+}
+
 /// For each change: its kind, its path, and its values as JSON text.
 fn json_edit<'a>(edit: &[u8]) -> Vec<Word<'a>> {
     let Ok(changes) = json::Changes::of(edit) else { return vec![plain("malformed")] };
@@ -112,7 +127,8 @@ fn describe<'a>(effect: &Effect<'a>) -> (&'static str, Vec<Word<'a>>) {
             ("index-set", wire::varint::words(definition).map(Word::Bytes).collect())
         }
         Effect::IndexDelete { name } => ("index-delete", bytes(&[name])),
-        Effect::Typed { edit, .. } => ("json", json_edit(edit)),
+        Effect::Typed { kind: DataType::Json, edit, .. } => ("json", json_edit(edit)),
+        Effect::Typed { kind: DataType::Bloom, edit, .. } => ("bloom", filter_edit(edit)),
         Effect::DigestBegin { at, order } => {
             ("digest-begin", vec![named("at", at), named("order", order)])
         }

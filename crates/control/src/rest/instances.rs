@@ -22,8 +22,7 @@ use cluster::state::Command;
 use cluster::status::status;
 use cluster::zones::model::ZoneChange;
 use protocol::parameters::{
-    CROSS_SLOT_TRANSACTIONS, ENABLE_JSON, ENABLE_SEARCH, KEEP_TOGETHER_AUTO, PARAMETERS,
-    REDIS_VERSION,
+    CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER_AUTO, MODULE_SWITCHES, PARAMETERS, REDIS_VERSION,
 };
 use serde::Deserialize;
 
@@ -108,8 +107,9 @@ pub(super) async fn creation(
             params.entry(row.name.into()).or_insert_with(|| row.default_in(version).into());
         }
     }
-    let switches = [KEEP_TOGETHER_AUTO, ENABLE_JSON, ENABLE_SEARCH].map(|name| (name, "yes"));
-    for (name, value) in switches.into_iter().chain([(CROSS_SLOT_TRANSACTIONS, "atomic")]) {
+    let switches =
+        MODULE_SWITCHES.into_iter().chain([KEEP_TOGETHER_AUTO]).map(|name| (name, "yes"));
+    for (name, value) in switches.chain([(CROSS_SLOT_TRANSACTIONS, "atomic")]) {
         if changing::check_known(app, name, value).is_ok() {
             params.entry(name.into()).or_insert_with(|| value.into());
         }

@@ -93,6 +93,7 @@ impl Digest {
                 }
             }
             Value::Typed(store::Typed::Json(document)) => self.mix(&document.text()),
+            Value::Typed(store::Typed::Bloom(filter)) => self.mix(&filter.to_edit()),
             Value::Stream(stream) => {
                 for entry in stream.range(StreamId::MIN, StreamId::MAX) {
                     let StreamId { ms, seq } = entry.id;

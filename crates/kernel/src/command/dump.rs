@@ -71,7 +71,7 @@ fn bad_value(payload: &[u8]) -> ErrorReply {
             "Duplicate stream consumer detected, or a pending entry that has not one owner"
                 .to_owned()
         }
-        "Module value" => "JSON document that is malformed or too large".to_owned(),
+        "Module value" => "Value of a module that is malformed or too large".to_owned(),
         form => format!("{form} with dup elements, or without any"),
     };
     tracing::warn!("{what}: integrity check failed, RESTORE refused a payload.");
@@ -158,8 +158,10 @@ fn restore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         OpenError::Seal => BAD_SEAL,
         OpenError::Value(_) => bad_data(payload),
     })?;
-    if let Value::Json(_) = value {
-        super::json::check_enabled(cx)?;
+    match value {
+        Value::Json(_) => super::json::check_enabled(cx)?,
+        Value::Bloom(_) => super::bloom::check_enabled(cx.keys)?,
+        _ => {}
     }
     decode::to_shard(&mut value, cx.keys.times().lead_ms);
     let checked = Restored::check(value, cx.keys, payload.len());

@@ -16,6 +16,7 @@
 
 mod acl;
 mod bitmap;
+mod bloom;
 mod bounds;
 pub mod client;
 mod cluster;

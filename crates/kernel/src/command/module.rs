@@ -1,4 +1,4 @@
-//! MODULE. No module can be loaded. JSON and search are listed as modules, because libraries look for them there.
+//! MODULE. No module can be loaded. JSON, search and Bloom filters are listed as modules, because libraries look for them there.
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::admit::NO_MODULES;

@@ -94,6 +94,7 @@ fn begin_wait(cx: &mut NodeContext<'_>, timeout_ms: Option<u64>) -> Wait {
             until: awake_clock().plus(timeout),
             index: 0,
             attempts: 0,
+            grouping: None,
             running: None,
         }
     })

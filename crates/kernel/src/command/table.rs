@@ -12,6 +12,7 @@ use super::{Args, Binding, Handler, Queued};
 const FILES: &[&[Binding]] = &[
     super::acl::COMMANDS,
     super::bitmap::COMMANDS,
+    super::bloom::COMMANDS,
     super::client::COMMANDS,
     super::cluster::COMMANDS,
     super::config::COMMANDS,

@@ -110,6 +110,8 @@ pub struct Settings {
     pub lua_memory_limit: u64,
     /// `cross-slot-transactions atomic`
     pub has_atomic_transactions: bool,
+    /// `enable-bloom`
+    pub is_bloom_enabled: bool,
     /// `enable-json`
     pub is_json_enabled: bool,
     /// `enable-search`
@@ -481,6 +483,7 @@ impl Settings {
             logged_arg_bytes_max: values.number("slowlog-entry-max-string-len"),
             latency_tracking: values.is_on("latency-tracking"),
             busy_reply_threshold_ms: values.number("busy-reply-threshold"),
+            is_bloom_enabled: values.is_on("enable-bloom"),
             is_json_enabled: values.is_on("enable-json"),
             is_search_enabled: values.is_on("enable-search"),
             search_timeout_ms: values.number("search-timeout"),

@@ -11,6 +11,8 @@ use base::number::format_double;
 use base::{Times, UnixMs};
 use remote::psync::TRY;
 use store::{Db, Entry, Outcome, Value};
+use wire::bloom::Step;
+use wire::data_type::DataType;
 use wire::effect::{Effect, End, Expiry};
 use wire::listpack::Needle;
 
@@ -122,7 +124,8 @@ pub(super) fn effect(
         Effect::FunctionFlush => command(out, &[b"FUNCTION", b"FLUSH"]),
         Effect::IndexSet { name, definition } => return index(out, name, Some(definition)),
         Effect::IndexDelete { name } => return index(out, name, None),
-        Effect::Typed { key, edit, .. } => return json::edit(out, key, edit),
+        Effect::Typed { key, kind: DataType::Json, edit } => return json::edit(out, key, edit),
+        Effect::Typed { key, kind: DataType::Bloom, edit } => return filter(out, key, edit),
         Effect::StreamInsert { key, .. } => stream::restore(out, key, db, times),
         Effect::StreamAdd { .. }
         | Effect::StreamAddNode { .. }
@@ -139,6 +142,27 @@ pub(super) fn effect(
         | Effect::StreamAck { .. } => return stream::effect(out, effect, outcome, db),
     }
     1
+}
+
+/// The edit of a Bloom filter. Redis adds its layers by itself.
+fn filter(out: &mut Vec<u8>, key: &[u8], edit: &[u8]) -> usize {
+    let translate = |step| {
+        match step {
+            Step::Create(header) => {
+                command(out, &[b"UNLINK", key]);
+                command(out, &[b"BF.LOADCHUNK", key, b"1", &header.encode()]);
+                return 2;
+            }
+            Step::Reshape(_) => return 0,
+            Step::Write { offset, bytes } => {
+                let iterator = (offset + 1 + bytes.len() as u64).to_string();
+                command(out, &[b"BF.LOADCHUNK", key, iterator.as_bytes(), bytes]);
+            }
+            Step::Add(item) => command(out, &[b"BF.ADD", key, item]),
+        }
+        1
+    };
+    Step::all(edit).expect("the edit was applied").into_iter().map(translate).sum()
 }
 
 /// Replaces or removes an index or an alias, where the replica has search. A definition is the command that creates the index.

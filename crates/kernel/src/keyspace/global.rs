@@ -38,7 +38,7 @@ pub(super) fn error_of(refusal: Refusal) -> ErrorReply {
     let code = match refusal {
         Refusal::ReadOnly | Refusal::ClockOff => "READONLY",
         Refusal::Fenced => "TRYAGAIN",
-        Refusal::SwapDb | Refusal::TooLarge | Refusal::OutOfRange => "ERR",
+        Refusal::SwapDb | Refusal::TooLarge | Refusal::OutOfRange | Refusal::Filter => "ERR",
     };
     format!("{code} {refusal}").into()
 }
@@ -56,7 +56,7 @@ pub(super) fn text_of(stored: Option<&Entry>, element: &[u8]) -> Option<Vec<u8>>
         Value::Zset(zset) => zset.score(element).map(|score| score.to_string().into_bytes()),
         Value::Set(set) => set.contains(element).then(Vec::new),
         Value::Typed(store::Typed::Json(document)) => Some(document.text()),
-        Value::List(_) | Value::Stream(_) => None,
+        Value::List(_) | Value::Stream(_) | Value::Typed(store::Typed::Bloom(_)) => None,
     }
 }
 

@@ -17,6 +17,7 @@
 use std::collections::HashSet;
 
 use store::{Entry, Kind, Outcome};
+use wire::data_type::DataType;
 use wire::effect::{Effect, End};
 use wire::record::Flags;
 
@@ -510,7 +511,8 @@ fn merged_event(effect: &Effect<'_>, outcome: Outcome) -> Option<(Class, &'stati
         Effect::ZsetAdd { .. } => (Class::Zset, "zadd"),
         Effect::ZsetRemove { .. } => (Class::Zset, "zrem"),
         Effect::StreamAdd { .. } | Effect::StreamInsert { .. } => (Class::Stream, "xadd"),
-        Effect::Typed { .. } => (Class::Module, "json.set"),
+        Effect::Typed { kind: DataType::Json, .. } => (Class::Module, "json.set"),
+        Effect::Typed { kind: DataType::Bloom, .. } => (Class::Module, "bf.loadchunk"),
         Effect::StreamDelete { .. } => (Class::Stream, "xdel"),
         Effect::StreamSetGroup { .. } if outcome.0 == 1 => (Class::Stream, "xgroup-create"),
         Effect::StreamRemoveGroup { .. } => (Class::Stream, "xgroup-destroy"),

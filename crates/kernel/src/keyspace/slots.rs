@@ -64,10 +64,6 @@ impl Keyspace {
         self.served.is_some()
     }
 
-    pub(crate) fn serves_all_slots(&self) -> bool {
-        self.served.as_ref().is_none_or(|served| served.len() == Slot::COUNT)
-    }
-
     /// Whether clients see the key, if it is there.
     pub(crate) fn serves(&self, key: &[u8]) -> bool {
         self.served.as_ref().is_none_or(|served| served.contains(self.grouping().slot_of(key)))

@@ -84,11 +84,6 @@ impl Keyspace {
         }
     }
 
-    /// Whether an edit of this stored value would be refused for its size: other regions get the whole result.
-    pub(crate) fn is_too_large_to_edit(&self, key: &[u8], bytes: usize) -> bool {
-        bytes > merge::RESENT_BYTES_MAX && self.is_shared(key)
-    }
-
     /// [`Keyspace::apply`] in any database, without waking clients or invalidating their caches.
     pub(crate) fn apply_unheard(&mut self, db: u16, effect: &Effect<'_>) -> Applied {
         if !self.is_global() {

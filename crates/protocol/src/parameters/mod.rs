@@ -17,9 +17,9 @@ pub use other_versions::is_of_another_version;
 pub use table::{Change, PARAMETERS, Parameter};
 pub use values::Values;
 
+/// The parameters that let an instance store what 0.4.0 cannot read.
+pub const MODULE_SWITCHES: [&str; 3] = ["enable-bloom", "enable-json", "enable-search"];
 /// The parameter that sets the version in INFO and HELLO.
-pub const ENABLE_JSON: &str = "enable-json";
-pub const ENABLE_SEARCH: &str = "enable-search";
 pub const REDIS_VERSION: &str = "redis-version";
 /// The parameter that says which commands wait for the earlier commands of their connection.
 pub const PROXY_ORDER: &str = "proxy-order";

@@ -248,6 +248,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("disk-low-bytes", memory(0, SIGNED_MAX), "67108864").about("Pollux only: with less free space on the disk of the log, commands that add data are refused; with less than twice as much, only checkpoints that free space are made ([disk trouble](design/disk.md)); 0: no mark"),
     row("disk-reserve-bytes", memory(0, SIGNED_MAX), "16777216").about("Pollux only: space that is kept for a full disk, so that keys can still be deleted; less while a node has little data; 0: none"),
     row("dynamic-hz", BOOL, "yes").about("no effect: more clients do not make housekeeping more frequent"),
+    row("enable-bloom", BOOL, "no").needs(Capability::Bloom).about("Pollux only: whether an instance takes new [Bloom filters](bloom.md). New instances are set to `yes`, and `pollux server` always takes them"),
     row("enable-debug-command", ACCESS, "no").at_start().about("who may use DEBUG"),
     row("enable-json", BOOL, "no").needs(Capability::Json).about("Pollux only: whether an instance takes new [JSON documents](json.md). New instances are set to `yes`, and `pollux server` always takes them"),
     row("enable-module-command", ACCESS, "no").at_start().about("no effect: there are no modules"),

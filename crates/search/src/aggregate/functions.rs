@@ -129,7 +129,8 @@ fn substring(arguments: &[Value]) -> Result<Value> {
         return Err(error("Invalid type for argument: expected a number"));
     };
     let (offset, length, all) = (offset.trunc(), length.trunc(), text.len() as f64);
-    let rest = &text[(if offset < 0.0 { all + offset } else { offset }).min(all) as usize..];
+    let start = if offset < 0.0 { all + offset } else { offset };
+    let rest = if start < 0.0 { &[] } else { &text[start.min(all) as usize..] };
     let length = if length < 0.0 { rest.len() as f64 + length } else { length };
     Ok(Value::Text(rest[..(length as usize).min(rest.len())].to_vec()))
 }

@@ -19,14 +19,14 @@ const B: f64 = 0.75;
 pub struct Counts(Vec<u64>);
 
 impl Counts {
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.0.iter().for_each(|count| put_u64(&mut bytes, *count));
         bytes
     }
 
     /// The sum of the encoded counts of the shards.
-    pub fn sum(messages: &[&[u8]]) -> Counts {
+    pub(crate) fn sum(messages: &[&[u8]]) -> Counts {
         let mut sums = Vec::<u64>::new();
         for mut message in messages.iter().copied() {
             for (at, count) in std::iter::from_fn(|| take_u64(&mut message)).enumerate() {

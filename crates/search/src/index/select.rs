@@ -50,7 +50,7 @@ pub struct Selected {
     pub(crate) total: u64,
     pub(crate) hits: Vec<Hit>,
     /// Only if nothing else was asked for.
-    pub counts: Option<Counts>,
+    pub(crate) counts: Option<Counts>,
 }
 
 #[derive(Debug)]

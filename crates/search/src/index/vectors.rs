@@ -83,13 +83,15 @@ pub(crate) fn of_numbers(
         ));
     }
     // Then no distance is NaN.
-    let square = vector::dot(&vector, &vector);
-    if !square.is_finite() {
+    let square: f64 = vector.iter().map(|number| f64::from(*number).powi(2)).sum();
+    if !square.is_finite()
+        || spec.metric == Metric::InnerProduct && square > f64::from(f32::MAX) / 2.0
+    {
         return Err("the length of the vector is not finite".to_owned());
     }
     if spec.metric == Metric::Cosine && square > 0.0 {
-        let length = square.sqrt();
-        vector.iter_mut().for_each(|number| *number /= length);
+        let factor = square.sqrt().recip();
+        vector.iter_mut().for_each(|number| *number = (f64::from(*number) * factor) as f32);
     }
     Ok(vector)
 }

@@ -25,6 +25,8 @@ const DEPTH_MAX: usize = 128;
 const PARAMETER_BYTES_MAX: usize = 16 << 20;
 /// The sum of the numbers of fields of all text terms.
 const TEXT_FIELDS_MAX: usize = 1 << 20;
+const NEEDS_INDEXEMPTY: &str =
+    "Use `INDEXEMPTY` in field creation in order to index and query for empty strings";
 const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("mi", 1609.34), ("ft", 0.3048)];
 
 /// The options of a command that decide what its query means.
@@ -47,6 +49,7 @@ pub(crate) fn parse(text: &[u8], schema: &Schema, context: &Context<'_>) -> Resu
     let is_searched = |at: &usize| {
         let (field, named) = (&schema.fields[*at], context.text_fields);
         matches!(field.kind, FieldKind::Text { .. })
+            && !field.has(Flag::NoIndex)
             && (named.is_empty() || named.contains(&&field.name[..]))
     };
     let fields = (0..schema.fields.len()).filter(is_searched).collect();
@@ -105,6 +108,7 @@ impl<'q> Parser<'q> {
             && is_separator(*first)
             && !b"()|-~@\"*%${}[]:".contains(first)
             && !self.rest.starts_with(b"=>")
+            && !self.rest.starts_with(b"''")
         {
             self.rest = rest;
         }
@@ -287,11 +291,14 @@ impl<'q> Parser<'q> {
     fn term(&mut self) -> Parsed {
         let is_kept =
             |word: &[u8]| self.context.keeps_stop_words || !self.schema.is_stop_word(word);
-        let words = if self.eat("\"") {
-            let phrase = self.quoted(b'"')?;
-            let words = text::words(phrase).filter(|word| is_kept(word));
-            let empty = phrase.is_empty().then(|| Pattern::Exact(Vec::new()));
-            words.map(|word| Pattern::Exact(word.into_owned())).chain(empty).collect()
+        let words = if self.eat("\"\"") || self.eat("''") {
+            if !self.fields.iter().any(|at| self.schema.fields[*at].has(Flag::IndexEmpty)) {
+                return Err(error(NEEDS_INDEXEMPTY));
+            }
+            vec![Pattern::Exact(Vec::new())]
+        } else if self.eat("\"") {
+            let words = text::words(self.quoted(b'"')?).filter(|word| is_kept(word));
+            words.map(|word| Pattern::Exact(word.into_owned())).collect()
         } else if self.eat("%") {
             let edits = 1 + usize::from(self.eat("%")) + usize::from(self.eat("%"));
             let word = text::lowercase(&self.word_or_parameter()?).into_owned();
@@ -355,10 +362,9 @@ impl<'q> Parser<'q> {
         })
     }
 
-    /// The position of a field that is indexed.
+    /// The position of a field in the schema.
     fn position(&self, name: &[u8]) -> Result<usize> {
-        let position =
-            self.schema.position(name).filter(|at| !self.schema.fields[*at].has(Flag::NoIndex));
+        let position = self.schema.position(name);
         let offset = self.text.len() - self.rest.len();
         position.ok_or_else(|| {
             error(format_args!("Unknown field at offset {offset} near {}", shown(name)))
@@ -389,8 +395,10 @@ impl<'q> Parser<'q> {
         }
         self.expect(":")?;
         let position = self.position(&names[0]);
-        // In dialect 1, Redis finds nothing in a field that is not indexed.
-        let is_unknown = position.is_err() && self.context.is_dialect_1;
+        // Redis finds nothing in a field with NOINDEX, and in dialect 1 nothing in an unknown field.
+        let is_unknown = position
+            .as_ref()
+            .map_or(self.context.is_dialect_1, |at| self.schema.fields[*at].has(Flag::NoIndex));
         let bracket = ["{", "["].into_iter().find(|it| self.eat(it));
         match bracket {
             Some("{") if is_unknown => self.quoted(b'}').map(|_| Some(Node::NOTHING)),
@@ -443,9 +451,7 @@ impl<'q> Parser<'q> {
             if matches!(&pattern, Pattern::Exact(tag) if tag.is_empty())
                 && !definition.has(Flag::IndexEmpty)
             {
-                return Err(error(
-                    "Use `INDEXEMPTY` in field creation in order to index and query for empty strings",
-                ));
+                return Err(error(NEEDS_INDEXEMPTY));
             }
             patterns.push(pattern);
             if !self.eat("|") {

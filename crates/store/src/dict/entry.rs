@@ -577,7 +577,7 @@ impl Entry {
         }
         match self.kind() {
             _ if self.has_room() => 0,
-            Kind::String | Kind::Json => 0,
+            Kind::String | Kind::Json | Kind::Bloom => 0,
             Kind::List => self.list_mut().map_or(0, |list| list.defrag(cursor, mover)),
             Kind::Hash => self.edit(|hash: &mut Hash| hash.defrag(cursor, mover)),
             Kind::Set => self.edit(|set: &mut Set| set.defrag(cursor, mover)),

@@ -35,6 +35,8 @@ enum Nodes {
         text: Vec<u8>,
         number: u64,
     },
+    /// With the iterator of the next chunk.
+    Bloom(crate::bloom::Filter, u64),
 }
 
 impl Later {
@@ -48,6 +50,9 @@ impl Later {
             }
             Value::Typed(typed @ Typed::Json(document)) if typed.is_large() => {
                 Nodes::Json { pieces: document.text_pieces(), text: Vec::new(), number: 0 }
+            }
+            Value::Typed(typed @ Typed::Bloom(filter)) if typed.is_large() => {
+                Nodes::Bloom(filter.clone(), 0)
             }
             Value::String(_)
             | Value::Typed(_)
@@ -71,6 +76,14 @@ impl Later {
                             of_next(head.digest, wire::listpack::Element::Bytes(value))
                         }
                     };
+                    None
+                }
+                None => self.head.take(),
+            },
+            Nodes::Bloom(filter, iterator) => match filter.chunk(*iterator, PIECE_BYTES) {
+                Some((next, bytes)) => {
+                    (head.digest, *iterator) =
+                        (head.digest.wrapping_add(of_piece(next, &bytes)), next);
                     None
                 }
                 None => self.head.take(),

@@ -7,6 +7,7 @@
 mod stream;
 
 use base::{Slot, Times, UnixMs};
+use store::bloom::Filter;
 use store::{Graveyard, Hash, Rng, Store as Data, StringRef, Typed, Value, digest};
 use wire::data_type::DataType;
 use wire::effect::{Effect, End};
@@ -87,6 +88,7 @@ impl Fetched {
                     add(&mut data, &Effect::Typed { key: KEY, kind: DataType::Json, edit });
                 }
             }
+            b"MBbloom--" => fetch_filter(call, key, &mut data)?,
             b"set" => scan(call, b"SSCAN", key, pace, |_, members| {
                 add(&mut data, &Effect::SetAdd { key: KEY, members: members.to_vec() });
                 Ok(())
@@ -119,6 +121,24 @@ impl Fetched {
 /// The value may change while it is read, and then is another one anyway: what does not fit is left out.
 fn add(data: &mut Data, effect: &Effect<'_>) {
     let _ = data.apply(0, effect);
+}
+
+fn fetch_filter<E>(call: &mut Call<'_, E>, key: &[u8], data: &mut Data) -> Result<(), E> {
+    let mut iterator = 0;
+    while let Response::Array(answer) =
+        call(&[b"BF.SCANDUMP", key, iterator.to_string().as_bytes()])?
+        && let [Response::Integer(next), Response::Bulk(bytes)] = &answer[..]
+        && *next > iterator
+    {
+        let filter = data.db(0).get(KEY).and_then(|entry| match entry.value() {
+            Value::Typed(Typed::Bloom(filter)) => Some(filter),
+            _ => None,
+        });
+        let Some(edit) = &Filter::edit_of_chunk(filter, next.cast_unsigned(), bytes) else { break };
+        add(data, &Effect::Typed { key: KEY, kind: DataType::Bloom, edit });
+        iterator = *next;
+    }
+    Ok(())
 }
 
 fn fetch_string<E>(
@@ -246,6 +266,10 @@ fn elements(value: Value<'_>) -> (&'static [u8], Elements<'_>) {
         Value::Typed(Typed::Json(document)) => {
             (b"JSON.SET", Box::new(std::iter::once(vec![b"$".to_vec(), document.text()])))
         }
+        Value::Typed(Typed::Bloom(filter)) => {
+            let words = |(next, bytes): (u64, _)| vec![next.to_string().into_bytes(), bytes];
+            (b"BF.LOADCHUNK", Box::new(filter.chunks(PART_BYTES).map(words)))
+        }
         Value::Stream(_) => unreachable!("a stream is restored as a whole"),
     }
 }
@@ -253,10 +277,12 @@ fn elements(value: Value<'_>) -> (&'static [u8], Elements<'_>) {
 /// The command that adds to a value, and its arguments for each part of the value.
 pub(crate) fn split(value: Value<'_>) -> (&'static [u8], impl Iterator<Item = Vec<Vec<u8>>>) {
     let (command, mut elements) = elements(value);
+    // Such a command takes only one element.
+    let words_max = if let Value::Typed(_) = value { 1 } else { PART_COUNT };
     let parts = std::iter::from_fn(move || {
         let (mut words, mut bytes) = (Vec::new(), 0);
         while bytes < PART_BYTES
-            && words.len() < PART_COUNT
+            && words.len() < words_max
             && let Some(element) = elements.next()
         {
             bytes += element.iter().map(Vec::len).sum::<usize>();

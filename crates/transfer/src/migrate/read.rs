@@ -33,7 +33,10 @@ pub(super) struct SizedKey<'k> {
 }
 
 pub(super) fn is_known(kind: &[u8]) -> bool {
-    matches!(kind, b"string" | b"list" | b"set" | b"zset" | b"hash" | b"stream" | b"ReJSON-RL")
+    matches!(
+        kind,
+        b"string" | b"list" | b"set" | b"zset" | b"hash" | b"stream" | b"ReJSON-RL" | b"MBbloom--"
+    )
 }
 
 pub(super) fn sizes<'k>(

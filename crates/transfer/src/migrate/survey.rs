@@ -264,6 +264,7 @@ fn allows_psync(master: &Master, connection: &mut Connection) -> Result<bool, St
 fn check_use(master: &mut Master, warnings: &mut Vec<String>) -> Result<(), String> {
     let modules = master.info.fields().filter(|(name, _)| *name == "module");
     // Redis 8 and Valkey 9 list parts of themselves as modules. JSON documents are copied, and search has no keys.
+    // `bf` stays in the warning, because that module has further types beside Bloom filters.
     let modules = modules
         .filter_map(|(_, it)| Info::part(it, "name"))
         .filter(|it| !["vectorset", "lua", "ReJSON", "json", "search"].contains(it));

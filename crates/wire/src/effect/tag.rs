@@ -60,3 +60,4 @@ pub(super) const CUT: u8 = 115;
 pub(super) const NOTE: u8 = 116;
 pub(super) const TRANSACTION: u8 = 117;
 pub(super) const JSON: u8 = 128;
+pub(super) const BLOOM: u8 = 129;

@@ -20,6 +20,7 @@ fn samples() -> Vec<Effect<'static>> {
         Effect::IndexSet { name: b"index", definition: b"words" },
         Effect::IndexDelete { name: b"index" },
         Effect::Typed { key, kind: DataType::Json, edit: value },
+        Effect::Typed { key, kind: DataType::Bloom, edit: value },
         Effect::DigestBegin { at: 1 << 40, order: 3 },
         Effect::DigestEnd { at: 0, digests: b"digests" },
         Effect::Owns { version: 1 << 40, slots: b"0-5460,10923" },

@@ -3,13 +3,13 @@
 use super::{RANK_MAX, REGISTERS};
 
 const SEED: u64 = 0xadc8_3b19;
-const MULTIPLIER: u64 = 0xc6a4_a793_5bd1_e995;
+pub(crate) const MULTIPLIER: u64 = 0xc6a4_a793_5bd1_e995;
 const SHIFT: u32 = 47;
 const INDEX_BITS: u32 = REGISTERS.trailing_zeros();
 
 /// The register of an element, and the rank that it has there (1 to [`RANK_MAX`]).
 pub fn place(element: &[u8]) -> (usize, u8) {
-    let hash = murmur(element);
+    let hash = murmur(element, SEED);
     let index = usize::try_from(hash % REGISTERS as u64).expect("below the number of registers");
     let zeros = (hash >> INDEX_BITS).trailing_zeros().min(u32::from(RANK_MAX) - 1);
     (index, u8::try_from(zeros + 1).expect("at most 51"))
@@ -45,8 +45,8 @@ const fn inverse(odd: u64) -> u64 {
     inverse
 }
 
-fn murmur(text: &[u8]) -> u64 {
-    let mut hash = SEED ^ (text.len() as u64).wrapping_mul(MULTIPLIER);
+pub(crate) fn murmur(text: &[u8], seed: u64) -> u64 {
+    let mut hash = seed ^ (text.len() as u64).wrapping_mul(MULTIPLIER);
     let (words, tail) = text.as_chunks::<8>();
     for word in words {
         let mut word = u64::from_le_bytes(*word).wrapping_mul(MULTIPLIER);

@@ -28,6 +28,7 @@ use crate::resp::reply::ErrorReply;
 use crate::vector;
 
 use estimate::Histogram;
+pub(crate) use hash::{MULTIPLIER, murmur};
 pub use hash::{element, place};
 
 /// Registers of a sketch.

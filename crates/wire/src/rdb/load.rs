@@ -23,6 +23,7 @@ mod front;
 mod records;
 mod stream;
 mod strings;
+mod typed;
 mod value;
 
 use base::UnixMs;
@@ -63,6 +64,8 @@ pub enum Value {
     Stream(Box<Stream>),
     /// The text of a document. Its syntax is not checked here.
     Json(Vec<u8>),
+    /// The [edit](crate::bloom::Step) that creates a filter.
+    Bloom(Vec<u8>),
 }
 
 /// A field of a [`Value::VolatileHash`].
@@ -347,7 +350,7 @@ impl Value {
             Value::SetListpack(pack) | Value::HashListpack(pack) | Value::ZsetListpack(pack) => {
                 pack.is_empty()
             }
-            Value::String(_) | Value::Stream(_) | Value::Json(_) => false,
+            Value::String(_) | Value::Stream(_) | Value::Json(_) | Value::Bloom(_) => false,
         }
     }
 }

@@ -14,7 +14,7 @@
 //!
 //! We write version 10, which Redis 7.0 and everything after it reads. Files of every version are read, of Redis and of Valkey
 //! (`VALKEY080`): what newer ones add is refused only where it stands, with the type and the key. Values of modules other than JSON
-//! are refused by name; what modules say of the whole file is left out.
+//! and Bloom filters are refused by name; what modules say of the whole file is left out.
 //!
 //! Nothing before Redis 7.4 knows hashes whose fields have deadlines. So a file has the hash without them, and in front of
 //! it facts that only we understand, one for every 64 KiB or so. A payload of DUMP has one of the types of 7.4, and then the
@@ -32,7 +32,7 @@
 //!
 //! Invariants
 //! - What is written can be read by redis-server 7.0 and by redis-check-rdb; streams by those of 7.2, since which
-//!   consumers have two times; JSON documents by a server with that module.
+//!   consumers have two times; JSON documents and Bloom filters by a server with their modules.
 //! - Reading allocates by what arrived: a length is compared with its bound and then waited for.
 //! - A value that is handed out is well-formed: listpacks, intsets and ziplists were walked to their end.
 

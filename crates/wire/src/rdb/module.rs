@@ -1,10 +1,13 @@
 //! The IDs of modules: nine characters of six bits, and ten bits for the version of the encoding.
 //!
 //! ```text
-//!   JSON   id | 5, text of the document | 0        5 marks a string, and 0 the end
+//!   JSON    id | text of the document | end
+//!   Bloom   id | items, layers, options, expansion | layer* | end
+//!   layer   capacity, error, hashes, bits for each item, bits, power, the bytes, items
 //! ```
 //!
 //! Source: `dom_load` in `src/json/dom.cc` of valkey-json, which exchanges files with Redis in version 3 of this encoding.
+//! The source for Bloom filters is named in [`crate::bloom`]. A mark precedes each number and each string.
 
 use crate::data_type::DataType;
 
@@ -13,10 +16,13 @@ const VERSION_BITS: u32 = 10;
 
 /// Marks in the data of a module.
 pub(super) const END: u64 = 0;
+pub(super) const UNSIGNED: u64 = 2;
+pub(super) const DOUBLE: u64 = 4;
 pub(super) const STRING: u64 = 5;
 
 /// The ID of a JSON document.
 pub(super) const JSON: u64 = id(DataType::Json.name(), 3);
+pub(super) const BLOOM: u64 = id(DataType::Bloom.name(), 4);
 
 const fn id(name: &str, version: u64) -> u64 {
     let (mut id, mut rest) = (0, name.as_bytes());

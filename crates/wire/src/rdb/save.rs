@@ -309,13 +309,47 @@ impl Writer {
         put_length(&mut self.out, count as u64);
     }
 
-    /// A call of [`json_text`](Self::json_text) must follow.
-    pub fn begin_json(&mut self, head: &Head<'_>) {
+    /// A call of [`json`](Self::json) or [`bloom`](Self::bloom) must follow.
+    pub fn begin_typed(&mut self, head: &Head<'_>) {
         self.head(head, kind::MODULE_2);
-        put_length(&mut self.out, module::JSON);
     }
 
-    pub fn json_text(&mut self, text: &[u8]) {
+    /// `bits` has the bytes of each layer.
+    pub fn bloom(&mut self, header: &crate::bloom::Header, bits: impl Iterator<Item = Vec<u8>>) {
+        let number = |out: &mut Vec<u8>, number: u64| {
+            put_length(out, module::UNSIGNED);
+            put_length(out, number);
+        };
+        let double = |out: &mut Vec<u8>, number: f64| {
+            put_length(out, module::DOUBLE);
+            out.extend(number.to_le_bytes());
+        };
+        let out = &mut self.out;
+        put_length(out, module::BLOOM);
+        for it in [
+            header.items,
+            header.layers.len() as u64,
+            header.options.into(),
+            header.expansion.into(),
+        ] {
+            number(out, it);
+        }
+        for (layer, bits) in header.layers.iter().zip(bits) {
+            number(out, layer.capacity);
+            double(out, layer.error);
+            number(out, layer.hashes.into());
+            double(out, layer.bits_per_item);
+            number(out, layer.bits);
+            number(out, layer.power.into());
+            put_length(out, module::STRING);
+            self.strings.put(out, &bits);
+            number(out, layer.items);
+        }
+        put_length(out, module::END);
+    }
+
+    pub fn json(&mut self, text: &[u8]) {
+        put_length(&mut self.out, module::JSON);
         put_length(&mut self.out, module::STRING);
         self.strings.put(&mut self.out, text);
         put_length(&mut self.out, module::END);

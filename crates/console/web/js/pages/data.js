@@ -11,7 +11,7 @@ import { icon } from "../parts/icon.js";
 import { KeySearch, patternOf, treeOf } from "../parts/key-search.js";
 import { Value, noValue } from "../parts/value.js";
 
-const TYPES = ["string", "hash", "list", "set", "zset", "stream", "ReJSON-RL"];
+const TYPES = ["string", "hash", "list", "set", "zset", "stream", "ReJSON-RL", "MBbloom--"];
 const TYPING_MS = 350;
 const SEPARATOR = ":";
 

@@ -47,7 +47,9 @@ async function read(where) {
   for (const name of names) {
     const info = plain(await run(where, "FT.INFO", name));
     const { key_type: type, prefixes } = info.index_definition;
-    const patterns = prefixes.map((/** @type {Api.Bytes} */ it) => (id(it) === id(fromText("")) ? "*" : `${label(it)}*`));
+    const patterns = prefixes.map((/** @type {Api.Bytes} */ it) =>
+      id(it) === id(fromText("")) ? "*" : `${label(it)}*`,
+    );
     const linking = `ready, ${format.plural(info.vectors_outside_graph, "vector")} not yet in the graph`;
     const ready = info.vectors_outside_graph ? linking : "ready";
     indexes.push({
@@ -100,6 +102,11 @@ export const Page = (self, { values: { name } }) => {
           section("Indexes", table({ label: "Indexes", columns: COLUMNS, rows, key: (it) => id(it.name) })),
           rows.filter((index) => index.failures > 0).map(failed),
         ];
-  const db = h("label", { class: "db" }, "db ", h("input", { type: "number", min: 0, max: 255, initial: "0", onchange }));
+  const db = h(
+    "label",
+    { class: "db" },
+    "db ",
+    h("input", { type: "number", min: 0, max: 255, initial: "0", onchange }),
+  );
   return () => h("div", { class: "page" }, h("div", { class: "key-search" }, db), shown(indexes, list));
 };

@@ -19,6 +19,7 @@ const SEARCH_FROM_ITEMS = 10;
 const SEARCH_FROM_BYTES = 1024;
 const CELL_LETTERS = 300;
 const JSON_TYPE = "ReJSON-RL";
+const BLOOM_TYPE = "MBbloom--";
 
 /**
  * @typedef {object} Row an element of a value, whatever its type
@@ -128,6 +129,11 @@ const KINDS = {
     fields: [{ name: "field", label: "Field", mono: true }, VALUE],
     add: (_, { field, value }) => ["XADD", "*", String(field), String(value)],
   },
+  [BLOOM_TYPE]: {
+    heads: ["Figure", "Value"],
+    rows: (/** @type {Api.HashItem[]} */ items) =>
+      items.map(({ field, value }) => ({ key: id(field), name: label(field), value })),
+  },
   [JSON_TYPE]: {
     heads: ["Name", "JSON"],
     rows: (/** @type {Api.JsonItem[]} */ items, key) =>
@@ -215,7 +221,7 @@ export const Value = (self) => {
  */
 function searchTools(reader, page) {
   const isLarge = page.length > (page.type === "string" ? SEARCH_FROM_BYTES : SEARCH_FROM_ITEMS);
-  if (!isLarge && !reader.find && page.type !== "stream") return null;
+  if (page.type === BLOOM_TYPE || (!isLarge && !reader.find && page.type !== "stream")) return null;
   const search = (/** @type {string} */ text) => {
     reader.find = text;
     void reader.load("");
@@ -404,7 +410,9 @@ function elements(spot, page, reader, again) {
   const part = page.cursor ? `${Math.min(99, Math.floor((100 * scanned) / page.length))} % searched` : "all searched";
   const shown = isSearch
     ? `${format.plural(rows.length, "match", "matches")}, ${part}`
-    : `${format.count(rows.length)} of ${format.count(page.length)} shown`;
+    : page.type === BLOOM_TYPE
+      ? "A Bloom filter cannot list its items."
+      : `${format.count(rows.length)} of ${format.count(page.length)} shown`;
   const heads = kind.heads.filter(Boolean).map((head) => h("th", { scope: "col", key: head }, head));
   if (may("operator")) heads.push(h("th", { scope: "col", key: "" }, h("span", { class: "unseen" }, "Actions")));
   return h(

@@ -131,11 +131,10 @@ pub(super) fn drop_index(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult
             cx.command.keys.notify(Class::Generic, "del", key);
         }
     }
-    let is_its = |(own, it): &(&Box<[u8]>, &store::indexes::Definition)| {
-        ***own == *name || Definition::alias_target(&it.bytes) == Some(&name)
-    };
-    for name in &Vec::from_iter(definitions(cx).iter().filter(is_its).map(|(name, _)| name.clone()))
-    {
+    let names = definitions(cx)
+        .iter()
+        .filter(|(own, it)| ***own == *name || Definition::alias_target(&it.bytes) == Some(&name));
+    for name in &Vec::from_iter(names.map(|(name, _)| name.clone())) {
         cx.command.keys.apply(Effect::IndexDelete { name })?;
     }
     cx.command.reply.ok();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::KeyFlag;
 use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
-use search::{Counts, Halt, Index, Kind, Part, Request, Schema, Selected, Selection, resolve};
+use search::{Halt, Index, Kind, Part, Request, Schema, Selected, Selection, resolve};
 use wire::resp::reply::ErrorReply;
 
 use super::{Call, await_index, begin_wait, check_rights, may_park, park};
@@ -39,13 +39,15 @@ pub(super) fn run(cx: &mut NodeContext<'_>, args: &Args<'_>, kind: Kind) -> CmdR
     let ((serial, schema), until) = (open(cx, args, request.index)?, wait.until);
     wait.index = serial;
     let parts = if call.round == Some(SearchRound::Finish) {
-        let parts =
-            call.messages.iter().map(|message| Part::decode(message)).collect::<Option<Vec<_>>>();
-        let parts = parts.ok_or(ErrorReply::new("ERR the part of a shard is malformed"))?;
-        if Part::fit(&parts) { parts } else { return Err(PARTS_DO_NOT_FIT.into()) }
+        fitting_parts(&call)?
     } else {
-        let Some(part) = own_part(cx, (&call, &request, &schema), wait)? else { return Ok(()) };
+        let grouping = if call.round.is_some() { steady_grouping(cx, &mut wait)? } else { 0 };
+        let (mut part, has_counts) = own_part(cx, (&call, &request, &schema), wait)?;
         if call.round.is_some() {
+            part.grouping = grouping;
+            if has_counts {
+                cx.command.reply.array(1);
+            }
             cx.command.reply.bulk(&cx.command.keys.temporary(part.encode()));
             part.discard(cx.command.keys.store().graveyard());
             return Ok(());
@@ -67,12 +69,34 @@ pub(super) fn run(cx: &mut NodeContext<'_>, args: &Args<'_>, kind: Kind) -> CmdR
     Ok(())
 }
 
-/// `None`: the reply is written, and has the counts of this shard.
+/// The parts in the messages of a round.
+fn fitting_parts(call: &Call<'_>) -> Result<Vec<Part>, ErrorReply> {
+    let parts =
+        call.messages.iter().map(|message| Part::decode(message)).collect::<Option<Vec<_>>>();
+    let parts = parts.ok_or(ErrorReply::new("ERR the part of a shard is malformed"))?;
+    if Part::fit(&parts) { Ok(parts) } else { Err(PARTS_DO_NOT_FIT) }
+}
+
+/// The checksum of the key groups, unless they have changed during this query, or in a transaction that is still open.
+/// Such a transaction may have taken keys out of one shard, and not yet put these keys into another shard.
+fn steady_grouping(cx: &mut NodeContext<'_>, wait: &mut Wait) -> Result<u64, ErrorReply> {
+    let (keys, settled) = (&*cx.command.keys, &mut cx.node.searches.settled_grouping);
+    let grouping = keys.grouping();
+    let checksum =
+        if grouping.is_empty() { 0 } else { wire::rdb::crc64(grouping.to_string().as_bytes()) };
+    if !keys.transactions.table.is_all_locked() {
+        *settled = checksum;
+    }
+    let is_steady = checksum == *settled && checksum == *wait.grouping.get_or_insert(checksum);
+    if is_steady { Ok(checksum) } else { Err(PARTS_DO_NOT_FIT) }
+}
+
+/// Also returns whether the part has only the counts of words.
 fn own_part(
     cx: &mut NodeContext<'_>,
     (call, request, schema): (&Call<'_>, &Request<'_>, &Schema),
     wait: Wait,
-) -> Result<Option<Part>, Stop> {
+) -> Result<(Part, bool), Stop> {
     let (db, until) = (cx.command.keys.db(), wait.until);
     if let Kind::Info | Kind::TagValues = request.kind {
         let is_enough = match request.kind {
@@ -83,31 +107,31 @@ fn own_part(
             return Err(park(cx, wait));
         };
         let resolved = resolve(cx.command.keys.store().db(db), request.index)?;
-        return Ok(Some(match request.kind {
+        let part = match request.kind {
             Kind::Info => Part::of_info(&resolved, &status),
             _ => Part::of_tags(request, &resolved, &status.index)?,
-        }));
+        };
+        return Ok((part, false));
     }
     let plan = || {
         let mut selection = request.selection(schema)?;
         if call.round.is_some() && selection.needs_counts() {
             selection.only_counts = call.messages.is_empty();
-            selection.counts = Some(Counts::sum(&call.messages));
+            if !selection.only_counts {
+                selection.counts = Some(Part::counts(&fitting_parts(call)?));
+            }
         }
         Ok(selection)
     };
     let selection = plan()?;
     let (index, selected) = select(cx, request.index, (&selection, &plan), wait)?;
-    if let Some(counts) = &selected.counts {
-        cx.command.reply.array(1);
-        cx.command.reply.bulk(&counts.encode());
-        return Ok(None);
+    if let Some(counts) = Part::of_counts(&selected) {
+        return Ok((counts, true));
     }
     let data = (cx.command.keys.store().db(db), cx.command.keys.now());
     let resolved = resolve(data.0, request.index)?;
-    Ok(Some(Part::of_hits((request, &selection, selected), (&resolved, &index), data, &|| {
-        awake_clock() >= until
-    })?))
+    let is_over = &|| awake_clock() >= until;
+    Ok((Part::of_hits((request, &selection, selected), (&resolved, &index), data, is_over)?, false))
 }
 
 /// Hits that agree with the store at this moment. `plan` makes the selection again, for the thread.

@@ -156,6 +156,35 @@ const ROWS: &[(&str, &str, &str)] = &[
     ("xreadgroup", "{pending}", "XREADGROUP GROUP g d CLAIM 0 STREAMS x >"),
     ("xclaim", "{pending}", "XCLAIM x g d 0 1-1 RETRYCOUNT 5"),
     ("xautoclaim", "{pending}; XDEL x 1-1", "XAUTOCLAIM x g d 0 0"),
+    // Bloom filters
+    ("bf.add", "", "BF.ADD f a"),
+    ("bf.insert", "", "BF.INSERT f CAPACITY 1 ITEMS a b c d"),
+    ("bf.loadchunk", "BF.ADD f a", "BF.LOADCHUNK f 9 bits"),
+    ("bf.madd", "BF.ADD f a", "BF.MADD f a b"),
+    ("bf.reserve", "", "BF.RESERVE f 0.001 100000 NONSCALING"),
+    // JSON
+    ("json.arrappend", "{document}", "JSON.ARRAPPEND j $..a 4 5"),
+    ("json.arrinsert", "{document}", "JSON.ARRINSERT j $..a -1 []"),
+    ("json.arrpop", "{document}", "JSON.ARRPOP j $..a 0"),
+    ("json.arrtrim", "{document}", "JSON.ARRTRIM j $.a 1 1"),
+    ("json.clear", "{document}", "JSON.CLEAR j $.*"),
+    ("json.del", "{document}", "JSON.DEL j $..a[0,1]"),
+    ("json.forget", "{document}", "JSON.FORGET j"),
+    ("json.merge", "{document}", r#"JSON.MERGE j $ {"a":null,"o":{"z":1}}"#),
+    ("json.mset", "{document}", "JSON.MSET j $.new 1 k $ 2"),
+    ("json.numincrby", "{document}", "JSON.NUMINCRBY j $.a[*] 0.1"),
+    ("json.nummultby", "{document}", "JSON.NUMMULTBY j $.a[*] 3"),
+    ("json.numpowby", "{document}", "JSON.NUMPOWBY j $.a[*] 0.5"),
+    ("json.set", "{document}", "JSON.SET j $..a null"),
+    ("json.strappend", "{document}", r#"JSON.STRAPPEND j $.s "y""#),
+    ("json.toggle", "{document}", "JSON.TOGGLE j $.t"),
+    // search
+    ("ft.create", "", "FT.CREATE i SCHEMA f TAG"),
+    ("ft.alter", "FT.CREATE i SCHEMA f TAG", "FT.ALTER i SCHEMA ADD g TEXT"),
+    ("ft.aliasadd", "FT.CREATE i SCHEMA f TAG", "FT.ALIASADD a i"),
+    ("ft.aliasupdate", "FT.CREATE i SCHEMA f TAG", "FT.ALIASUPDATE a i"),
+    ("ft.aliasdel", "FT.CREATE i SCHEMA f TAG; FT.ALIASADD a i", "FT.ALIASDEL a"),
+    ("ft.dropindex", "FT.CREATE i SCHEMA f TAG; FT.ALIASADD a i; HSET h f v", "FT.DROPINDEX i DD"),
     // scripts and transactions: not marked as writes, for that is up to what they say
     ("eval", "SADD s a b c d e f", "EVAL {chance} 1 s"),
     ("evalsha", "SCRIPT LOAD {chance}; SADD s a b c d e f", "EVALSHA {sha} 1 s"),
@@ -169,6 +198,8 @@ const ROWS: &[(&str, &str, &str)] = &[
 
 const PENDING: &str =
     "XADD x 1-1 f v; XADD x 1-2 f v; XGROUP CREATE x g 0; XREADGROUP GROUP g c STREAMS x >";
+
+const DOCUMENT: &str = r#"JSON.SET j $ {"a":[1,2,3],"o":{"a":[4]},"s":"x","t":true}"#;
 
 /// What cannot be said in words without spaces.
 const TEXTS: [(&str, &str); 3] = [
@@ -233,7 +264,7 @@ fn what_each_command_writes_is_the_same_on_a_replica() {
     let mut world = World::new(1);
     world.rest();
     for (name, before, command) in ROWS {
-        let before = before.replace("{pending}", PENDING);
+        let before = before.replace("{pending}", PENDING).replace("{document}", DOCUMENT);
         for command in before.split("; ").filter(|command| !command.is_empty()) {
             world.hosts[0].call(&words(command, b""));
         }

@@ -54,7 +54,10 @@ impl Dialect {
             kind::MODULE_2 => match ahead.string_head()?.body_bytes() {
                 // A longer key is not waited for here. The reader of the value checks the module.
                 KEY_BYTES_NAMED.. => true,
-                length => ahead.bytes(length).and_then(|_| ahead.length())? == module::JSON,
+                length => {
+                    let id = ahead.bytes(length).and_then(|_| ahead.length())?;
+                    matches!(id, module::JSON | module::BLOOM)
+                }
             },
             _ => super::value::check(kind).is_ok(),
         };

@@ -8,9 +8,9 @@ use std::mem;
 
 use base::UnixMs;
 
-use super::super::{RdbError, container, kind, legacy, module};
+use super::super::{RdbError, container, kind, legacy};
 use super::cursor::{Cursor, Halt};
-use super::dialect::{Dialect, ModuleValue};
+use super::dialect::Dialect;
 use super::strings::LongString;
 use super::{DEADLINE_MS_MAX, ListNode, Value, VolatileField, score_of, stream};
 use crate::intset::Intset;
@@ -40,7 +40,7 @@ pub(super) enum Shape {
     Module,
 }
 
-const OF_MODULE: RdbError = RdbError::Unsupported("value of a module");
+pub(super) const OF_MODULE: RdbError = RdbError::Unsupported("value of a module");
 
 /// Whether values of this type are read.
 pub(super) fn check(kind: u8) -> Result<(), RdbError> {
@@ -159,16 +159,7 @@ impl Shape {
             }
             Shape::Long(string) => Ok(string.read(cursor)?.map(Value::String)),
             Shape::Stream(parts) => Ok(parts.read(cursor)?.map(|s| Value::Stream(Box::new(s)))),
-            Shape::Module => {
-                if cursor.length()? != module::JSON {
-                    return Err(OF_MODULE.into());
-                }
-                let malformed = Err(RdbError::Malformed("JSON document").into());
-                let ModuleValue::Text = ModuleValue::read(cursor)? else { return malformed };
-                let text = cursor.string()?;
-                let ModuleValue::End = ModuleValue::read(cursor)? else { return malformed };
-                Ok(Some(Value::Json(text.decode()?)))
-            }
+            Shape::Module => super::typed::read(cursor).map(Some),
         }
     }
 }
@@ -317,6 +308,7 @@ fn element(
         | Value::HashListpack(_)
         | Value::ZsetListpack(_)
         | Value::Json(_)
+        | Value::Bloom(_)
         | Value::Stream(_) => unreachable!("empty_value makes values with elements"),
     }
     Ok(())

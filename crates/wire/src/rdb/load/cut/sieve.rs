@@ -1,4 +1,4 @@
-//! Copies a file without its arrays, and without the values of modules other than JSON.
+//! Copies a file without its arrays, and without the values of modules other than JSON and Bloom filters.
 //! Other unknown types are refused, because their length is unknown.
 //!
 //! Invariant: the copy gets its checksum only after the checksum of the original was found to be right.
