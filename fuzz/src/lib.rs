@@ -1,6 +1,7 @@
 //! Fuzz targets: functions that take hostile bytes, what to begin with, and how to change it. See README.md.
 
 mod aof;
+mod documents;
 mod entries;
 pub mod mutate;
 mod rdb;

@@ -63,6 +63,15 @@ pub(crate) fn write_values(mut write: impl FnMut(&dyn Fn(&mut Writer, &Head<'_>)
         elements(writer, &[b"member"]);
         writer.score(1.5);
     });
+    write(&|writer, head| {
+        writer.begin_typed(head);
+        writer.json(br#"{"a":[1,2.5,"text",null]}"#);
+    });
+    write(&|writer, head| {
+        writer.begin_typed(head);
+        let header = wire::bloom::Header::new(10, 0.1, Some(2)).expect("a small filter");
+        writer.bloom(&header, [vec![7; 8]].into_iter());
+    });
 }
 
 /// The first byte gives the size of the chunks in which the file arrives. Splitting the file at record boundaries and reading

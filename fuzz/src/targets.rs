@@ -22,7 +22,7 @@ use wire::resp::scan::ReplyScanner;
 use wire::{hyperloglog, record};
 
 use super::rdb::{self, pack};
-use super::{aof, entries, rig};
+use super::{aof, documents, entries, rig};
 
 /// A function that takes hostile bytes.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +54,8 @@ pub const ALL: &[Target] = &[
     Target { name: "rest", run: rest, seeds: rest_seeds },
     Target { name: "aof", run: aof::run, seeds: aof::seeds },
     Target { name: "entries", run: entries::run, seeds: entries::seeds },
+    Target { name: "json", run: documents::json, seeds: documents::json_seeds },
+    Target { name: "search", run: documents::search, seeds: documents::search_seeds },
 ];
 
 fn texts(texts: &[&[u8]]) -> Vec<Vec<u8>> {
@@ -538,6 +540,7 @@ pub fn is_about_data(words: &[&[u8]]) -> bool {
     let Some(spec) = words.first().and_then(|name| catalog::find(name)) else { return false };
     let is_data = match spec.group {
         Group::Bitmap
+        | Group::Bloom
         | Group::Geo
         | Group::Hash
         | Group::Hyperloglog

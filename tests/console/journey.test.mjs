@@ -24,6 +24,8 @@ const PAGES = [
   `instances/${INSTANCE}/data?key=greeting`,
   `instances/${INSTANCE}/data?key=${LONG_NAME}`,
   `instances/${INSTANCE}/data?key=orders`,
+  `instances/${INSTANCE}/data?key=profile`,
+  `instances/${INSTANCE}/indexes`,
   `instances/${INSTANCE}/commands`,
   ...["slow", "clients", "hot", "big", "prefixes"].map((view) => `instances/${INSTANCE}/usage?view=${view}`),
   `instances/${INSTANCE}/alarms`,
@@ -250,6 +252,24 @@ test("an edit changes what the page shows, and nothing else", async () => {
   await save("back");
   await refused();
   assert.equal(await send("EXISTS", ""), 0);
+});
+
+test("a document is changed by path, and an index names its failed document", async () => {
+  const { page } = admin;
+  await send("FT.CREATE", "profiles", "ON", "JSON", "SCHEMA", "$.age", "NUMERIC");
+  await send("JSON.SET", "profile", "$", '{"age":"<b>old</b>","tags":["a"]}');
+  await go(page, `instances/${INSTANCE}/indexes`);
+  await page.getByRole("link", { name: "profile", exact: true }).click();
+  await page.locator(".value-panel").getByRole("button", { name: "Change", exact: true }).first().click();
+  await fill(dialog(page), { Value: "36" });
+  await dialog(page).getByRole("button", { name: "Save" }).click();
+  await dialog(page).waitFor({ state: "hidden" });
+  assert.equal(await send("JSON.GET", "profile"), '{"age":36,"tags":["a"]}');
+
+  await send("BF.ADD", "seen", "ada");
+  await go(page, `instances/${INSTANCE}/data?key=seen`);
+  await page.getByText("Number of items inserted").waitFor();
+  await send("DEL", "seen");
 });
 
 test("keys with blank names can be seen and opened", async () => {

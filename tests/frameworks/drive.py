@@ -35,12 +35,20 @@ DATABASE = redis.Redis.from_url(os.environ["REDIS_URL"])
 CHECK_SECONDS, JOB_SECONDS, HANG_SECONDS, POLL_SECONDS = 300, 90, 0.5, 0.1
 JOBS_AFTER_EVENT = 10
 
+PYTHON_ENVIRONMENTS = {
+    "python": ("rq", "celery", "huey", "dramatiq", "django", "channels"),
+    "arq": ("arq",),
+    "search": ("langgraph", "langchain", "redisvl"),
+    "om": ("om",),
+    "llama": ("llama",),
+}
 # The folder and the command of each application.
 FRAMEWORKS: dict[str, tuple[Path, list[str]]] = {
     "sidekiq": (HERE / "ruby", ["ruby", "application.rb"]),
     **{
-        name: (HERE / "python", [f"{INSTALLED}/{'arq' if name == 'arq' else 'python'}/bin/python", "application.py", name])
-        for name in ("rq", "celery", "huey", "dramatiq", "arq", "django", "channels")
+        name: (HERE / "python", [f"{INSTALLED}/{environment}/bin/python", "application.py", name])
+        for environment, names in PYTHON_ENVIRONMENTS.items()
+        for name in names
     },
     **{name: (INSTALLED, ["node", f"{name}.mjs"]) for name in ("bullmq", "bull", "bee-queue", "keyv", "ioredis")},
 }

@@ -1,11 +1,19 @@
 """The jobs of all Python frameworks."""
 
 import os
+import random
 
 import redis
 
 URL = os.environ["REDIS_URL"]
 DATABASE = redis.Redis.from_url(URL)
+DIMENSIONS = 16
+
+
+def embed(text: str) -> list[float]:
+    """Stands for a model: equal texts get equal vectors, and other texts get distant vectors."""
+    generator = random.Random(text)
+    return [generator.gauss(0, 1) for _ in range(DIMENSIONS)]
 
 
 def note(framework: str, number: int) -> int:

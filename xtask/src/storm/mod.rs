@@ -3,6 +3,7 @@
 //! ```text
 //!   writers     all types, through proxies and directly --> ledger <-- compared after each operation
 //!   readers     hot keys, from the caches of proxies                   no read is stale
+//!   searcher    changes documents, and queries their index             each query equals a plain scan
 //!   operator    scale, edition, drain, failover, backup, restore ...   one after the other
 //!   faults      kill, stop, cut, slow line, slow disk, clock ...       one after the other, at the same time
 //!   afterwards  health becomes "well" by itself; every listed backup is restored and compared; nothing is left over
@@ -23,6 +24,7 @@ mod migration;
 mod operations;
 mod operator;
 mod regions;
+mod searcher;
 mod upgrade;
 mod values;
 mod writers;
@@ -70,7 +72,8 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 5)]
     minutes: u64,
     /// With an odd seed backups are in a shared directory, else on each host. Seeds 2, 3, 6, 7 and so on encrypt backups.
-    /// With seeds 4 to 7, 12 to 15 and so on, every host runs `pollux host run`
+    /// With seeds 4 to 7, 12 to 15 and so on, every host runs `pollux host run`.
+    /// With a multiple of 3 the searched documents are JSON, which redis-server cannot load from an export
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Only these operations, separated by commas
@@ -227,6 +230,9 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
             "empty-disk needs an odd seed: with an even seed the backups are on the hosts' disks"
         );
     }
+    if has_json(options.seed) {
+        operations.retain(|operation| operation.name != "export");
+    }
     let kinds: Vec<&Kind> =
         choose(faults::kinds().collect(), |one| one.name, options.faults.as_deref())?;
     ensure!(!operations.is_empty(), "a storm needs an operation");
@@ -260,7 +266,8 @@ fn play(
     let terminals: Vec<_> = (0..NAMES.len()).map(|host| locked(machines).terminal(host)).collect();
     let mut operator = Operator::new(storm, &terminals, store, seeds.next_u64());
     operator.machines = Some(machines);
-    if let Err(error) = create(&mut operator) {
+    let documents = if has_json(options.seed) { searcher::JSON } else { searcher::HASHES };
+    if let Err(error) = create(&mut operator).and_then(|()| documents.create_index(storm)) {
         storm.fail(format!("{error:#}"));
         return (operator.counts, 0);
     }
@@ -284,6 +291,7 @@ fn play(
             let seed = seeds.next_u64();
             scope.spawn(move || hot_keys.run(storm, address, seed));
         }
+        scope.spawn(|| documents.search(storm, options.seed));
         let time = Duration::from_secs(60 * options.minutes);
         if let Err(error) = operations::run(&mut operator, chosen, time) {
             storm.fail(format!("{error:#}"));
@@ -298,6 +306,10 @@ fn play(
         storm.fail(format!("after the storm: {error:#}"));
     }
     (operator.counts, faults)
+}
+
+fn has_json(seed: u64) -> bool {
+    seed.is_multiple_of(3)
 }
 
 fn has_shared_store(seed: u64) -> bool {

@@ -1,7 +1,5 @@
 //! The executor in this process against a redis-server: see `testkit::differential`.
 
-use std::collections::BTreeSet;
-
 use kernel::command::table;
 use testkit::differential::{Duel, EXEMPT, RedisServer, Report, Script, commands};
 
@@ -58,15 +56,19 @@ fn processes_agree_after_a_restart_from_the_log() {
 #[test]
 fn every_command_is_compared_or_has_a_reason() {
     let compared = commands();
-    let exempt: BTreeSet<String> = EXEMPT.iter().map(|(name, _)| (*name).to_owned()).collect();
+    let is_exempt = |name: &str| {
+        EXEMPT
+            .iter()
+            .any(|(pattern, _)| base::glob::matches(pattern.as_bytes(), name.as_bytes(), false))
+    };
     let missing: Vec<&str> = catalog::COMMANDS
         .iter()
         .filter(|spec| table::handler(spec.id).is_some())
         .map(|spec| spec.name)
-        .filter(|name| !compared.contains(*name) && !exempt.contains(*name))
+        .filter(|name| !compared.contains(*name) && !is_exempt(name))
         .collect();
     assert!(missing.is_empty(), "neither in the grammar nor exempt: {missing:?}");
-    let both: Vec<&String> = compared.intersection(&exempt).collect();
+    let both: Vec<&String> = compared.iter().filter(|name| is_exempt(name)).collect();
     assert!(both.is_empty(), "in the grammar and exempt: {both:?}");
 }
 

@@ -4,6 +4,8 @@
 
 #[path = "../../../../fuzz/src/aof.rs"]
 mod aof;
+#[path = "../../../../fuzz/src/documents.rs"]
+mod documents;
 #[path = "../../../../fuzz/src/entries.rs"]
 mod entries;
 #[path = "../../../../fuzz/src/mutate.rs"]
@@ -26,7 +28,16 @@ const DEAR_RUNS: usize = 250;
 fn is_dear(target: &Target) -> bool {
     matches!(
         target.name,
-        "restore" | "hyperloglog" | "acl" | "lua" | "commands" | "script" | "aof" | "entries"
+        "restore"
+            | "hyperloglog"
+            | "acl"
+            | "lua"
+            | "commands"
+            | "script"
+            | "aof"
+            | "entries"
+            | "json"
+            | "search"
     )
 }
 
@@ -86,4 +97,10 @@ fn commands_of_any_kind_are_answered() {
 #[test]
 fn files_of_redis_are_read_or_refused() {
     play_named("aof");
+}
+
+#[test]
+fn paths_and_queries_of_any_kind_are_answered() {
+    play_named("json");
+    play_named("search");
 }

@@ -373,11 +373,12 @@ fn processes_say_the_same_of_their_commands() {
     let (theirs, ours) = (redis.facts(), pollux.facts());
     let missing: Vec<String> = names(&theirs).difference(&names(&ours)).cloned().collect();
     assert!(missing.is_empty(), "Pollux does not know {missing:?}");
-    // More than theirs are only commands of later releases.
+    // More than theirs are only commands of later releases, and of modules.
     let added: BTreeSet<String> = names(&ours).difference(&names(&theirs)).cloned().collect();
     for name in &added {
         let since = version(&ours[&(name.clone(), "since")]);
-        assert!(since > redis.version, "redis-server does not know {name}");
+        let is_of_module = ["bf.", "ft.", "json."].iter().any(|prefix| name.starts_with(prefix));
+        assert!(is_of_module || since > redis.version, "redis-server does not know {name}");
     }
     let changes = if redis.version.starts_with(&[7, 0]) { CHANGES } else { &[] };
     let mut needed = BTreeSet::new();

@@ -1,8 +1,11 @@
 //! Commands as text, and the calls that the kernel makes for each. A command that would fail does nothing.
 
 use base::UnixMs;
+use json::{Condition, Packed, Path};
 use merge::{Amount, Cause, Counted, Refusal, own_stream_id};
-use store::{Entry, Kind, Value};
+use store::{Entry, Kind, Typed, Value};
+use wire::bloom::{Header, Step};
+use wire::data_type::DataType;
 use wire::effect::{Effect, End, Expiry};
 use wire::hyperloglog;
 use wire::stream::{Sequence, StreamId};
@@ -31,6 +34,7 @@ fn kind_for(name: &str) -> Option<Kind> {
         "INCRBY" | "INCRBYFLOAT" | "APPEND" | "SETRANGE" | "PFADD" => Some(Kind::String),
         "SADD" | "SREM" => Some(Kind::Set),
         "RPUSH" | "RPOP" => Some(Kind::List),
+        "JSON.SET" => Some(Kind::Json),
         _ => [('L', Kind::List), ('H', Kind::Hash), ('Z', Kind::Zset), ('X', Kind::Stream)]
             .into_iter()
             .find_map(|(first, kind)| name.starts_with(first).then_some(kind)),
@@ -60,6 +64,20 @@ impl Node {
                 &Effect::HashDelete { key: key.as_bytes(), fields: bytes(&[field]) },
                 Cause::Expiry,
             ),
+            ["JSON.SET", key, path, value] => self.set_json(db, key, path, value),
+            ["BF.ADD", key, item] => {
+                let edit = &mut Vec::new();
+                let steps = [
+                    Step::Create(Header::new(100, 0.01, None).unwrap()),
+                    Step::Add(item.as_bytes()),
+                ];
+                steps.iter().for_each(|step| step.put(edit));
+                self.write(
+                    db,
+                    &Effect::Typed { key: key.as_bytes(), kind: DataType::Bloom, edit },
+                    Cause::Client,
+                )
+            }
             ["PFADD", key, ref elements @ ..] => self.raise(db, key, elements),
             ["INCRBYFLOAT", key, amount] => self.add(db, key, "", Counted::String, amount),
             ["HINCRBY", key, field, amount] => {
@@ -81,6 +99,24 @@ impl Node {
                 .effect(db, &words)
                 .map_or(Ok(()), |effect| self.write(db, &effect, Cause::Client)),
         }
+    }
+
+    fn set_json(&mut self, db: u16, key: &str, path: &str, value: &str) -> Result<(), Refusal> {
+        let document = self.entry(db, key).and_then(|entry| match entry.value() {
+            Value::Typed(Typed::Json(document)) => Some(document),
+            _ => None,
+        });
+        let (path, value) =
+            (Path::parse(path.as_bytes()).unwrap(), Packed::parse(value.as_bytes()).unwrap());
+        let Ok(Some(edit)) = json::set(document, &path, &value, Condition::Always) else {
+            return Ok(());
+        };
+        let edit = &edit.finish(document).unwrap();
+        self.write(
+            db,
+            &Effect::Typed { key: key.as_bytes(), kind: DataType::Json, edit },
+            Cause::Client,
+        )
     }
 
     /// The element `7:3` stands for one that has the rank 3 in register 7.

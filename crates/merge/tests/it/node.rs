@@ -7,7 +7,7 @@ use merge::{
     Batch, Batcher, Cause, Conflict, Flush, Hold, Host, KeyFilter, Member, Note, Refusal, Region,
     Shard, Stamp, Via,
 };
-use store::{Entry, Graveyard, Rng, Store, Value};
+use store::{Entry, Graveyard, Rng, Store, Typed, Value};
 use wire::effect::{Claim, Effect, End, Expiry};
 use wire::listpack::Element;
 use wire::stream::StreamId;
@@ -169,9 +169,12 @@ pub(crate) fn list_of(entry: Option<&Entry>) -> Vec<String> {
 /// The elements of any value but a list, by name. Of an entry of a stream it has the first value.
 pub(crate) fn elements_of(entry: Option<&Entry>) -> BTreeMap<String, String> {
     match entry.map(Entry::value) {
-        None | Some(Value::List(_)) => BTreeMap::new(),
+        None | Some(Value::List(_) | Value::Typed(Typed::Bloom(_))) => BTreeMap::new(),
         Some(Value::String(string)) => {
             [(String::new(), text(string.text(&mut itoa::Buffer::new())))].into()
+        }
+        Some(Value::Typed(Typed::Json(document))) => {
+            [(String::new(), text(&document.text()))].into()
         }
         Some(Value::Hash(hash)) => {
             hash.iter().map(|(field, value)| (word(field), word(value))).collect()
@@ -200,6 +203,9 @@ pub(crate) fn unfold(entry: &Entry, key: &[u8]) -> Vec<Vec<u8>> {
                 value: string.text(&mut itoa::Buffer::new()),
                 expiry: Expiry::Clear,
             });
+        }
+        Value::Typed(typed) => {
+            add(Effect::Typed { key, kind: typed.data_type(), edit: &typed.to_edit() })
         }
         Value::List(list) => {
             let values: Vec<Vec<u8>> = list.iter().map(|element| element.to_vec()).collect();

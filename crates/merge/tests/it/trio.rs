@@ -89,7 +89,7 @@ fn show(entry: &Entry) -> String {
         at.map_or(String::new(), |at| format!(" (TTL {})", (at.0 - START.0) / 1000))
     };
     let elements = elements_of(Some(entry)).into_iter().map(|(name, value)| match entry.value() {
-        Value::String(_) => value,
+        Value::String(_) | Value::Typed(_) => value,
         Value::Set(_) => name,
         Value::Hash(hash) => format!("{name}: {value}{}", ttl(hash.deadline(name.as_bytes()))),
         _ => format!("{name}: {value}"),
@@ -97,6 +97,7 @@ fn show(entry: &Entry) -> String {
     let elements = elements.chain(list_of(Some(entry))).collect::<Vec<_>>().join(", ");
     let value = match entry.kind() {
         Kind::String => count_of(entry).map_or(elements, |count| format!("PFCOUNT {count}")),
+        Kind::Json => elements,
         Kind::List => format!("[{elements}]"),
         _ => format!("{{{elements}}}"),
     };

@@ -1,1 +1,6 @@
-//! Tests.
+//! Tests of search through commands as words, on one shard and on several. A plain scan is the model.
+#![allow(clippy::unwrap_used, reason = "helpers are test code outside of test functions")]
+
+mod queries;
+mod shards;
+mod vectors;

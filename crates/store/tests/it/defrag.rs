@@ -104,7 +104,7 @@ fn addresses(store: &Store) -> Vec<usize> {
     for entry in (0..DATABASES).flat_map(|db| store.db(db).iter()) {
         all.push(entry.key().as_ptr().addr());
         match entry.value() {
-            Value::String(_) => {}
+            Value::String(_) | Value::Typed(_) => {}
             Value::List(list) => all.extend(list.iter().map(of)),
             Value::Hash(hash) => all.extend(hash.iter().map(|(field, _)| of(field))),
             Value::Set(set) => all.extend(set.iter().map(of)),

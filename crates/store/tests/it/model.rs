@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::LazyLock;
 
 use base::UnixMs;
+use json::{Change, Document, Edit, Location, Packed};
 use proptest::prelude::*;
-use store::{ApplyError, Graveyard, Rng, Store, Value};
+use store::{ApplyError, Graveyard, Rng, Store, Typed, Value};
+use wire::bloom::{Header, Step};
+use wire::data_type::DataType;
 use wire::effect::{Effect, End, Expiry};
 
 use crate::stream_model::{self, PlainStream};
@@ -22,6 +25,10 @@ pub(crate) enum Plain {
     Set(BTreeSet<Vec<u8>>),
     Zset(BTreeMap<Vec<u8>, f64>),
     Stream(PlainStream),
+    /// The text. The tests of the crate `json` check edits themselves.
+    Json(Vec<u8>),
+    /// The edit that creates the filter.
+    Bloom(Vec<u8>),
 }
 
 type PlainHash = BTreeMap<Vec<u8>, (Vec<u8>, Option<u64>)>;
@@ -45,6 +52,8 @@ impl From<Value<'_>> for Plain {
                 Plain::Zset(zset.iter().map(|(score, member)| (member.to_vec(), score)).collect())
             }
             Value::Stream(stream) => Plain::Stream(PlainStream::of(stream)),
+            Value::Typed(Typed::Json(document)) => Plain::Json(document.text()),
+            Value::Typed(Typed::Bloom(filter)) => Plain::Bloom(filter.to_edit()),
         }
     }
 }
@@ -154,7 +163,7 @@ fn with<R>(
         Plain::Hash(hash) => hash.is_empty(),
         Plain::Set(set) => set.is_empty(),
         Plain::Zset(zset) => zset.is_empty(),
-        Plain::Stream(_) => false,
+        Plain::Stream(_) | Plain::Json(_) | Plain::Bloom(_) => false,
     };
     if !is_empty {
         db.insert(key.to_vec(), content);
@@ -225,7 +234,40 @@ fn apply_to_value(db: &mut PlainDb, effect: &Effect<'_>) -> Result<i64, ApplyErr
         Effect::ZsetRemove { key, members } => zset(db, key, |zset| {
             members.iter().filter(|member| zset.remove(**member).is_some()).count()
         }),
+        Effect::Typed { key, kind: DataType::Json, edit } => apply_to_document(db, key, edit),
+        Effect::Typed { key, kind: DataType::Bloom, edit } => apply_to_filter(db, key, edit),
         other => apply_to_stream(db, other),
+    }
+}
+
+/// A second store makes the edit, so the model checks only how the store treats a filter.
+fn apply_to_filter(db: &mut PlainDb, key: &[u8], edit: &[u8]) -> Result<i64, ApplyError> {
+    let (mut other, old) = (new_store(), db.get(key));
+    let mut apply = |edit| other.apply(0, &Effect::Typed { key, kind: DataType::Bloom, edit });
+    match old {
+        Some((Plain::Bloom(whole), _)) => drop(apply(whole).unwrap()),
+        Some(_) => return Err(ApplyError::WrongType),
+        None => {}
+    }
+    let (outcome, expiry) = (apply(edit)?, old.and_then(|it| it.1));
+    db.insert(key.to_vec(), (other.db(0).get(key).unwrap().value().into(), expiry));
+    Ok(outcome.0)
+}
+
+fn apply_to_document(db: &mut PlainDb, key: &[u8], edit: &[u8]) -> Result<i64, ApplyError> {
+    match db.get_mut(key) {
+        Some((Plain::Json(text), _)) => {
+            let mut document = Document::parse(text).unwrap();
+            document.apply(edit, &mut Vec::new()).map_err(|_| ApplyError::BadEdit)?;
+            *text = document.text();
+            Ok(0)
+        }
+        Some(_) => Err(ApplyError::WrongType),
+        None => {
+            let document = Document::create(edit).map_err(|_| ApplyError::BadEdit)?;
+            db.insert(key.to_vec(), (Plain::Json(document.text()), None));
+            Ok(1)
+        }
     }
 }
 
@@ -412,6 +454,37 @@ static TEXTS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     texts
 });
 
+/// Two edits that create a document, of which one is a tree, and two edits that fit only an array.
+static EDITS: LazyLock<[Vec<u8>; 4]> = LazyLock::new(|| {
+    let packed = |text: &str| Packed::parse(text.as_bytes()).unwrap().into_bytes();
+    let (small, large) = (packed("{}"), packed(&format!("{:?}", Vec::from_iter(0..2000))));
+    let insert = Change::Insert { at: 1, elements: &small };
+    [Change::Set(&small), Change::Set(&large), insert, Change::Keep { start: 1, count: 900 }].map(
+        |change| {
+            let mut edit = Edit::default();
+            edit.push(Location::ROOT, change).unwrap();
+            edit.finish(None).unwrap()
+        },
+    )
+});
+
+/// A small filter, a large filter, an item, a further layer with an item, and bytes across two pages.
+static FILTER_EDITS: LazyLock<[Vec<u8>; 5]> = LazyLock::new(|| {
+    let [small, large] = [10, 50_000].map(|capacity| Header::new(capacity, 0.01, Some(1)).unwrap());
+    let edits: [&[Step<'_>]; 5] = [
+        &[Step::Create(small.clone())],
+        &[Step::Create(large), Step::Add(b"first")],
+        &[Step::Add(b"item")],
+        &[Step::Reshape(small.grown().unwrap()), Step::Add(b"other")],
+        &[Step::Write { offset: 4095, bytes: b"abc" }],
+    ];
+    edits.map(|steps| {
+        let mut edit = Vec::new();
+        steps.iter().for_each(|step| step.put(&mut edit));
+        edit
+    })
+});
+
 /// Ingredients of a random effect, small so that failures shrink well.
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
@@ -425,7 +498,7 @@ pub(crate) struct Op {
 
 pub(crate) fn op() -> impl Strategy<Value = Op> {
     let texts = prop::collection::vec(0..TEXTS.len(), 0..5);
-    (0..DATABASES, 0u8..64, 0..KEYS.len(), 0..KEYS.len(), 0u64..12, texts).prop_map(
+    (0..DATABASES, 0u8..73, 0..KEYS.len(), 0..KEYS.len(), 0u64..12, texts).prop_map(
         |(db, kind, key, other, number, texts)| Op { db, kind, key, other, number, texts },
     )
 }
@@ -481,6 +554,14 @@ impl Op {
                 fields: texts.into_iter().map(|field| (at, field)).collect(),
             },
             62 => Effect::HashPersist { key, fields: texts },
+            kind @ 68.. => Effect::Typed {
+                key,
+                kind: DataType::Bloom,
+                edit: &FILTER_EDITS[usize::from(kind - 68)],
+            },
+            kind @ 64.. => {
+                Effect::Typed { key, kind: DataType::Json, edit: &EDITS[usize::from(kind - 64)] }
+            }
             _ => {
                 let even = texts.len() / 2 * 2;
                 Effect::HashSetAndKeep { key, pairs: texts[..even].to_vec() }

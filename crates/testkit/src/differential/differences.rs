@@ -40,6 +40,22 @@ pub(super) const KNOWN: &[Known] = &[
     served_alone("BZPOPMAX"),
     served_alone("BZMPOP"),
     Known {
+        command: "MODULE LIST",
+        release: None,
+        redis: "[",
+        pollux: "\"ReJSON\"",
+        reason: "Pollux lists JSON, search and Bloom filters as modules",
+        leaves_other_data: false,
+    },
+    Known {
+        command: "ACL CAT",
+        release: None,
+        redis: "\"scripting\"",
+        pollux: "\"scripting\" \"json\" \"search\" \"bloom\"]",
+        reason: "Pollux has the categories of JSON, search and Bloom filters",
+        leaves_other_data: false,
+    },
+    Known {
         command: "XREAD",
         release: Some(Release::V70),
         redis: "(is served)",
@@ -525,8 +541,9 @@ pub(super) const REFUSED: &[(&str, &str)] = &[
     ("zrevrank WITHSCORE", "since 7.2"),
 ];
 
-/// Commands that Pollux executes and that are not compared at random, in the catalog's form.
+/// Commands that Pollux executes and that are not compared at random, in the catalog's form or as a pattern.
 pub const EXEMPT: &[(&str, &str)] = &[
+    ("bf.*", "a module of Redis"),
     ("bgrewriteaof", "starts work on files"),
     ("bgsave", "starts work on files"),
     ("client|capa", "only in Valkey"),
@@ -542,6 +559,7 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("delex", "since 8.4"),
     ("delifeq", "only in Valkey"),
     ("digest", "since 8.4"),
+    ("ft.*", "a module of Redis"),
     ("function|dump", "names the version of RDB; what it gives is restored in tests"),
     ("hexpire", "since 7.4"),
     ("hexpireat", "since 7.4"),
@@ -561,6 +579,7 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("hsetex", "since 8.0"),
     ("httl", "since 7.4"),
     ("increx", "since 8.8"),
+    ("json.*", "a module of Redis"),
     ("memory|malloc-stats", "text about the allocator"),
     ("migrate", "speaks with another server; see `interop`"),
     ("monitor", "shows the time of day; `monitor.rs` of the kernel's tests"),

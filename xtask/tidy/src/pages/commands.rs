@@ -31,7 +31,11 @@ fn tables() -> String {
 
 /// `Sorted set`
 fn title(group: Group) -> String {
-    let name = group.name().replace('-', " ");
+    let name = match group {
+        Group::Bloom => "Bloom filter".to_owned(),
+        Group::Json => "JSON".to_owned(),
+        _ => group.name().replace('-', " "),
+    };
     let (first, rest) = name.split_at(1);
     first.to_uppercase() + rest
 }
@@ -47,6 +51,7 @@ fn standalone(spec: &CommandSpec) -> &'static str {
 fn at_a_node(spec: &CommandSpec) -> &'static str {
     match routing(spec) {
         Routing::Refused(_) => "refused",
+        _ if spec.group == Group::Search && !is_local_search(spec) => "needs a proxy",
         Routing::AllShards => "this node",
         _ if is_missing(spec) => "refused",
         _ if is_about_a_node(spec) || is_about_clients(spec) => "this node",
@@ -74,6 +79,10 @@ fn through_a_proxy(spec: &CommandSpec) -> String {
         _ => "works",
     };
     text.to_owned()
+}
+
+fn is_local_search(spec: &CommandSpec) -> bool {
+    matches!(spec.name, "ft._list" | "ft.cursor|del" | "ft.cursor|read")
 }
 
 /// Whether it shows or changes other connections.

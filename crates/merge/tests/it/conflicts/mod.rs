@@ -73,6 +73,12 @@ fn refusals() -> Vec<(&'static str, Refusal)> {
             "APPEND k x",
         ),
         (
+            "a change inside a JSON document beyond 4 MiB",
+            Mode::Writable,
+            format!("JSON.SET k $ [0,\"{large}\"]"),
+            "JSON.SET k $[0] 1",
+        ),
+        (
             "LINSERT with more than 4 MiB on each side",
             Mode::Writable,
             format!("RPUSH k {large} p {large}"),
@@ -84,6 +90,7 @@ fn refusals() -> Vec<(&'static str, Refusal)> {
             "SET k 1e22".into(),
             "INCRBYFLOAT k 1",
         ),
+        ("adding to a Bloom filter", Mode::Writable, String::new(), "BF.ADD k item"),
         ("any write in a read-only region", Mode::ReadOnly, String::new(), "SET k v"),
         ("any write in a region whose clock is wrong", Mode::ClockOff, String::new(), "SET k v"),
     ];

@@ -175,6 +175,18 @@ The examples show each group with its open entries.
         ],
     ),
     (
+        "JSON documents",
+        "\
+The latest write wins for the whole document, also if the two writes have changed different paths.
+Keep values that several regions change in separate keys, or in a hash.
+",
+        &[
+            ["", "JSON.SET k $ [1]", "JSON.SET k $ [2]", "k = [2]"],
+            ["JSON.SET k $ [0,0]", "JSON.SET k $[0] 1", "JSON.SET k $[1] 2", "k = [0,2]"],
+            ["JSON.SET k $ [0,0]", "DEL k", "JSON.SET k $[1] 2", "k = [0,2]"],
+        ],
+    ),
+    (
         "Types",
         "\
 The latest write decides the type.

@@ -18,7 +18,7 @@ pub(super) const JUDGED: [char; 9] = ['n', 's', 't', 'h', 'm', 'z', 'l', 'x', 'q
 pub(super) const WILD: [char; 2] = ['v', 'w'];
 
 /// The commands for wild keys, by type. `K` is the key, `O` another one, `F` a name, `N` a small number, `V` a value.
-const WILD_COMMANDS: [&[&str]; 9] = [
+const WILD_COMMANDS: [&[&str]; 10] = [
     &[
         "DEL K",
         "EXPIRE K N",
@@ -100,6 +100,7 @@ const WILD_COMMANDS: [&[&str]; 9] = [
         "XCLAIM K a F 0 E FORCE",
     ],
     &["PFADD K F", "PFADD K V V", "PFADD K V", "PFADD K 1:1", "PFADD K 1:2", "PFADD K 2:40"],
+    &["JSON.SET K $ {}", "JSON.SET K $ N", "JSON.SET K $.a N", "JSON.SET K $.b []"],
 ];
 
 pub(super) struct Clients {

@@ -48,7 +48,6 @@ impl Accepted {
 }
 
 const ACCEPTED: &[Accepted] = &[
-    row(BOTH, "MODULE LIST", Contain("\"name\"", "[]"), "the peers have built-in modules"),
     row(BOTH, SCANS, Contain("-ERR invalid cursor", ""), "the peers refuse an empty cursor"),
     row(BOTH, SCANS, Contain("", "-ERR invalid cursor"), "the peers take a space before a cursor"),
     row(
@@ -58,12 +57,6 @@ const ACCEPTED: &[Accepted] = &[
         "the peers refuse the count -2^63",
     )
     .with_other_data(),
-    row(
-        REDIS,
-        "ACL CAT",
-        EqualAfter(|text| text.replace(" \"array\"", "")),
-        "Pollux has no arrays",
-    ),
     row(
         REDIS,
         WITH_COORDINATES,

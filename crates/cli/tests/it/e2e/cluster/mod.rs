@@ -15,6 +15,7 @@ mod operations;
 mod page;
 mod replicas;
 mod scaling;
+mod search;
 mod second;
 mod sessions;
 mod top_keys;

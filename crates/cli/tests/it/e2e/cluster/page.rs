@@ -26,7 +26,7 @@ const PAGE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs
 const EXAMPLES: &str = include_str!("examples.txt");
 
 /// Asked of each key of an example afterwards: one of them has its value.
-const LOOKS: [&str; 8] = [
+const LOOKS: [&str; 10] = [
     "TTL @",
     "GET @",
     "LRANGE @ 0 -1",
@@ -35,6 +35,8 @@ const LOOKS: [&str; 8] = [
     "HGETALL @",
     "XRANGE @ - +",
     "PFCOUNT @",
+    "JSON.GET @",
+    "BF.DEBUG @",
 ];
 
 /// The words of a command.
@@ -124,6 +126,7 @@ fn refusal(cell: &str, spread: Spread) -> Option<String> {
         "one slot" if spread == Spread::OneSlot => None,
         "one shard" if spread != Spread::SeveralShards => None,
         "one slot" | "one shard" => Some("-CROSSSLOT ".to_owned()),
+        "needs a proxy" => Some("-ERR search needs all shards".to_owned()),
         "refused" => Some("-".to_owned()),
         _ => match cell.strip_prefix("refused: ") {
             Some(reason) => Some(format!("-ERR {reason}\r\n")),

@@ -1,0 +1,146 @@
+//! Stores with their indexes. A command runs as the kernel and a proxy run it, without any pause.
+
+use std::sync::Arc;
+
+use base::{Slot, SlotSet, UnixMs};
+use search::{Definition, Index, Indexes, Kind, Part, Request, Shard, resolve};
+use store::{Graveyard, Rng, Store};
+use wire::effect::Effect;
+use wire::resp::reply::{Protocol, ReplyWriter};
+use wire::resp::response::{self, Response, ResponseLimits};
+
+const NAME: &[u8] = b"index";
+const NOW: UnixMs = UnixMs(1000);
+
+pub(crate) struct Shards(Vec<Member>);
+
+struct Member {
+    store: Store,
+    indexes: Indexes,
+    slots: Arc<SlotSet>,
+}
+
+impl Member {
+    /// A current index whose graphs have all vectors.
+    fn index(&mut self) -> Arc<Index> {
+        let served = Some(Arc::clone(&self.slots));
+        let shard = &mut Shard { store: &mut self.store, now: NOW, served, hidden: b"hidden" };
+        while self.indexes.has_work(shard.store) {
+            self.indexes.work(shard, &|| false);
+        }
+        self.indexes.prepare(shard, (0, NAME), &|| false).unwrap().index
+    }
+}
+
+impl Shards {
+    /// `definition`: the words of FT.CREATE after the name.
+    pub(crate) fn new(count: usize, definition: &str) -> Shards {
+        let words = definition.split(' ').map(str::as_bytes).collect();
+        let definition = &Definition::Index(words).encode(NAME).unwrap();
+        let member = |at: usize| {
+            let mut store = Store::new(1, Graveyard::immediate(), Rng::new(1));
+            store.apply(0, &Effect::IndexSet { name: NAME, definition }).unwrap();
+            let (first, end) = (at * Slot::COUNT / count, (at + 1) * Slot::COUNT / count);
+            let slots = Arc::new(format!("{first}-{}", end - 1).parse().unwrap());
+            Member { store, indexes: Indexes::default(), slots }
+        };
+        Shards((0..count).map(member).collect())
+    }
+
+    /// Replaces a hash. Without pairs, the key is deleted.
+    pub(crate) fn put(&mut self, key: &str, pairs: &[(&str, &[u8])]) {
+        let key = key.as_bytes();
+        let owner = self.0.iter_mut().find(|it| it.slots.contains(Slot::of(key))).unwrap();
+        owner.store.apply(0, &Effect::Delete { key }).unwrap();
+        let pairs = pairs.iter().flat_map(|(field, value)| [field.as_bytes(), value]).collect();
+        owner.store.apply(0, &Effect::HashSet { key, pairs }).unwrap();
+    }
+
+    /// Lets the indexes follow the writes so far.
+    pub(crate) fn settle(&mut self) {
+        self.0.iter_mut().for_each(|member| drop(member.index()));
+    }
+
+    pub(crate) fn parts(&mut self, request: &Request<'_>) -> Result<Vec<Part>, String> {
+        let indexes = Vec::from_iter(self.0.iter_mut().map(Member::index));
+        let (_, schema) = self
+            .0
+            .first_mut()
+            .map(|it| it.indexes.schema(&mut it.store, 0, NAME))
+            .unwrap()
+            .unwrap();
+        let mut selection = request.selection(&schema).map_err(|error| format!("{error:?}"))?;
+        if indexes.len() > 1 && selection.needs_counts() {
+            selection.only_counts = true;
+            let counts =
+                |index: &Arc<Index>| Part::of_counts(&index.select(&selection, &|| false).unwrap());
+            selection.counts =
+                Some(Part::counts(&Vec::from_iter(indexes.iter().filter_map(counts))));
+            selection.only_counts = false;
+        }
+        let part = |(member, index): (&Member, &Arc<Index>)| {
+            let (db, selected) = (member.store.db(0), index.select(&selection, &|| false).unwrap());
+            let resolved = resolve(db, NAME).unwrap();
+            let part = Part::of_hits(
+                (request, &selection, selected),
+                (&resolved, index),
+                (db, NOW),
+                &|| false,
+            );
+            Part::decode(&part.unwrap().encode()).unwrap()
+        };
+        Ok(self.0.iter().zip(&indexes).map(part).collect())
+    }
+
+    /// The words of the reply in RESP2, depth first. `options` are split at spaces.
+    pub(crate) fn ask(
+        &mut self,
+        kind: Kind,
+        query: &str,
+        options: &str,
+        more: &[&[u8]],
+    ) -> Result<Vec<String>, String> {
+        let options = options.split_whitespace().map(str::as_bytes).chain(more.iter().copied());
+        let words = Vec::from_iter([NAME, query.as_bytes()].into_iter().chain(options));
+        let request = Request::parse(kind, &words).map_err(|error| format!("{error:?}"))?;
+        let parts = self.parts(&request)?;
+        assert!(Part::fit(&parts));
+        Ok(self.finish(&request, parts))
+    }
+
+    fn finish(&mut self, request: &Request<'_>, parts: Vec<Part>) -> Vec<String> {
+        let (Member { store, indexes, .. }, mut out) = (&mut self.0[0], Vec::new());
+        let (_, schema) = indexes.schema(store, 0, NAME).unwrap();
+        let (index, reply) = (
+            (&resolve(store.db(0), NAME).unwrap(), &*schema),
+            &mut ReplyWriter::new(&mut out, Protocol::Resp2),
+        );
+        search::finish(request, index, parts, (store.graveyard(), &|| false), reply).unwrap();
+        words(response::decode(&out, &ResponseLimits::default()).unwrap().unwrap().0)
+    }
+
+    /// The size that FT.INFO shows for the first shard, in MiB.
+    pub(crate) fn size(&mut self) -> f64 {
+        self.settle();
+        let Member { store, indexes, slots } = &mut self.0[0];
+        let shard =
+            &mut Shard { store, now: NOW, served: Some(Arc::clone(slots)), hidden: b"hidden" };
+        let status = indexes.prepare(shard, (0, NAME), &|| false).unwrap();
+        let part = Part::of_info(&resolve(store.db(0), NAME).unwrap(), &status);
+        let info = self.finish(&Request::parse(Kind::Info, &[NAME]).unwrap(), vec![part]);
+        info.iter()
+            .skip_while(|word| *word != "total_index_memory_sz_mb")
+            .nth(1)
+            .unwrap()
+            .parse()
+            .unwrap()
+    }
+}
+
+fn words(reply: Response) -> Vec<String> {
+    match reply {
+        Response::Array(items) => items.into_iter().flat_map(words).collect(),
+        Response::Integer(number) => vec![number.to_string()],
+        other => vec![String::from_utf8_lossy(other.as_bytes().unwrap_or(b"null")).into_owned()],
+    }
+}

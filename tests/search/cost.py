@@ -1,0 +1,127 @@
+"""Measures JSON and search at an empty `pollux server`: memory, CPU time beside hashes, and vectors beside faiss.
+
+usage: python tests/search/cost.py PORT VECTORS.npy
+
+Needs the packages faiss-cpu, numpy and redis, and redis-benchmark. The file has real embeddings of the length 1, as rows of
+32-bit floats. Its last 500 rows are the queries. The times of Pollux include its network and protocol.
+"""
+
+import json
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterable
+
+import faiss
+import numpy as np
+import redis
+
+PORT, FILE = sys.argv[1:]
+SERVER = redis.Redis(port=int(PORT), protocol=2, socket_timeout=600)
+QUERIES, NEAREST, DOCUMENTS, REQUESTS = 500, 10, 200_000, 1_000_000
+
+
+def send(commands: Iterable[tuple[object, ...]]) -> list[list[bytes]]:
+    pipeline, replies = SERVER.pipeline(transaction=False), []
+    for command in commands:
+        if len(pipeline.execute_command(*command)) == 500:
+            replies += pipeline.execute()
+    return replies + pipeline.execute()
+
+
+def cpu_seconds(work: Callable[[], object]) -> float:
+    def used() -> float:
+        cpu = SERVER.info("cpu")
+        return cpu["used_cpu_sys"] + cpu["used_cpu_user"]
+
+    before = used()
+    work()
+    return used() - before
+
+
+def figure(name: str) -> float:
+    info = SERVER.execute_command("FT.INFO", "i")
+    return float(info[info.index(name.encode()) + 1])
+
+
+def document(number: int) -> str:
+    user = {"id": number, "name": "Ada Lovelace", "email": f"ada.{number}@example.com", "age": 36, "active": True}
+    return json.dumps({**user, "tags": ["maths", "engines"], "x": 1.5}, separators=(",", ":"))
+
+
+def memory() -> None:
+    before, numbers = SERVER.info("memory")["used_memory"], range(DOCUMENTS)
+    send(("JSON.SET", f"user:{number:09}", "$", document(number)) for number in numbers)
+    text = sum(14 + len(document(number)) for number in numbers) / DOCUMENTS
+    used = (SERVER.info("memory")["used_memory"] - before) / DOCUMENTS
+    print(f"a document with its key: {text:.0f} bytes of text take {used:.0f}, {used / text:.2f} x")
+    SERVER.execute_command(*"FT.CREATE i ON JSON SCHEMA $.email AS e TEXT $.tags[*] AS t TAG $.id AS n NUMERIC".split())
+    sizes = []
+    for turn in range(11):
+        send(("JSON.SET", f"user:{number:09}", "$", document(number + turn * DOCUMENTS)) for number in numbers)
+        SERVER.execute_command("FT.SEARCH", "i", "*", "LIMIT", 0, 0)
+        sizes.append(figure("total_index_memory_sz_mb"))
+    print(f"an index after ten times as many updates as documents: {sizes[-1] / sizes[0]:.2f} x its first size")
+
+
+def paths() -> None:
+    def micros(*words: str) -> float:
+        benchmark = ["redis-benchmark", "-p", PORT, "-n", str(REQUESTS), "-P", "16", "-q", *words]
+        return 1e6 * cpu_seconds(lambda: subprocess.run(benchmark, check=True, capture_output=True)) / REQUESTS
+
+    large = {f"field{number}": json.loads(document(number)) for number in range(7000)}
+    SERVER.execute_command("JSON.MSET", "small", "$", document(1), "large", "$", json.dumps(large))
+    SERVER.hset("hash", mapping={name: str(value) for name, value in json.loads(document(1)).items()})
+    get, put = micros("HGET", "hash", "age"), micros("HSET", "hash", "age", "37")
+    for key, path in (("small", "$.age"), ("large", "$.field3500.age")):
+        ratios = micros("JSON.GET", key, path) / get, micros("JSON.SET", key, path, "37") / put
+        print(f"one path in a {key} document: JSON.GET {ratios[0]:.2f} x HGET, JSON.SET {ratios[1]:.2f} x HSET")
+
+
+def vectors() -> None:
+    rows = np.load(FILE)
+    data, probes = rows[:-QUERIES], rows[-QUERIES:]
+    faiss.omp_set_num_threads(1)
+    graph, began = faiss.IndexHNSWFlat(data.shape[1], 16, faiss.METRIC_INNER_PRODUCT), time.process_time()
+    graph.hnsw.efConstruction = 200
+    graph.add(data)
+    peer_seconds, scan = time.process_time() - began, faiss.downcast_index(graph.storage)
+
+    def build() -> None:
+        options = f"TYPE FLOAT32 DIM {data.shape[1]} DISTANCE_METRIC COSINE"
+        SERVER.execute_command(*f"FT.CREATE i SCHEMA share TAG v VECTOR HNSW 6 {options}".split())
+        shares = ["50,1" if number % 100 == 0 else "50" if number % 2 == 0 else "rest" for number in range(len(data))]
+        send(("HSET", number, "share", shares[number], "v", vector.tobytes()) for number, vector in enumerate(data))
+        while figure("vectors_outside_graph") > 0:
+            time.sleep(0.5)
+
+    print(f"a graph of {len(data)} vectors: {cpu_seconds(build):.1f} s, faiss {peer_seconds:.1f} s")
+    for query, step in (("*", 1), ("@share:{50}", 2), ("@share:{1}", 100)):
+        truth = [set(step * np.argsort(-(data[::step] @ probe))[:NEAREST]) for probe in probes]
+
+        def recall(found: Iterable[Iterable[int]]) -> float:
+            return sum(len(wanted & set(hits)) for wanted, hits in zip(truth, found)) / (NEAREST * QUERIES)
+
+        head, replies = ("FT.SEARCH", "i", f"{query}=>[KNN {NEAREST} @v $v]", "NOCONTENT", "DIALECT", 2), []
+        seconds = cpu_seconds(lambda: replies.extend(send((*head, "PARAMS", 2, "v", it.tobytes()) for it in probes)))
+        own = recall(map(int, reply[1:]) for reply in replies)
+        bits = np.packbits(np.arange(len(data)) % step == 0, bitorder="little")
+        selector, times = {"sel": faiss.IDSelectorBitmap(bits)} if step > 1 else {}, []
+        efforts = [faiss.SearchParametersHNSW(efSearch=int(16 * 1.15**power), **selector) for power in range(30)]
+        # faiss gets its faster way to the same recall: a scan, or its graph with the least effort.
+        for index, choices in ((scan, [faiss.SearchParameters(**selector)]), (graph, efforts)):
+            for parameters in choices:
+                began = time.process_time()
+                found = [index.search(probe[None], NEAREST, params=parameters)[1][0] for probe in probes]
+                elapsed = time.process_time() - began
+                if index is scan or recall(found) >= own:
+                    times.append(elapsed)
+                    break
+        print(f"{100 // step} % match: recall {own:.3f} in {1e3 * seconds / QUERIES:.3f} ms, {seconds / min(times):.2f} x faiss")
+
+
+if SERVER.dbsize() > 0:
+    raise SystemExit("the server must be empty")
+for measure in (memory, paths, vectors):
+    measure()
+    SERVER.flushall()

@@ -1,0 +1,134 @@
+//! A client that changes documents, and compares queries of their index with a plain scan.
+//!
+//! ```text
+//!   write --> read all documents --> query --> read all documents again --> if both readings agree, the query must agree
+//! ```
+//!
+//! Invariant: no other client writes these keys, and no value comes twice. So equal readings prove that nothing has changed.
+
+use std::time::Duration;
+use std::{io, thread};
+
+use anyhow::{Result, ensure};
+use testkit::client::{Client, Response};
+use testkit::random::Random;
+
+use super::Storm;
+use super::values::words;
+
+const KEYS: usize = 200;
+const PAUSE: Duration = Duration::from_millis(50);
+const REPLY_TIME: Duration = Duration::from_secs(3);
+
+/// The commands for one type of document. `K` stands for the key, and `N` for a number.
+pub(super) struct Documents {
+    create: &'static str,
+    write: &'static str,
+    read: &'static str,
+}
+
+pub(super) const HASHES: Documents =
+    Documents { create: "FT.CREATE found SCHEMA n NUMERIC", write: "HSET K n N", read: "HGET K n" };
+pub(super) const JSON: Documents = Documents {
+    create: "FT.CREATE found ON JSON SCHEMA $.n AS n NUMERIC",
+    write: "JSON.MERGE K $ {\"n\":N}",
+    read: "JSON.GET K .n",
+};
+
+fn call(client: &mut Client, command: &str) -> io::Result<Response> {
+    client.call(&Vec::from_iter(command.split(' ').map(str::as_bytes)))
+}
+
+/// The documents are in database 2, which the ledger does not cover.
+fn connect(address: &str) -> Option<Client> {
+    let mut client = Client::connect_within(address, REPLY_TIME).ok()?;
+    matches!(call(&mut client, "SELECT 2"), Ok(Response::Simple(_))).then_some(client)
+}
+
+impl Documents {
+    pub(super) fn create_index(&self, storm: &Storm) -> Result<()> {
+        let client = storm.endpoints.iter().find_map(|address| connect(address));
+        let reply = client.map(|mut client| call(&mut client, self.create)).transpose()?;
+        ensure!(matches!(reply, Some(Response::Simple(_))), "{}: {reply:?}", self.create);
+        Ok(())
+    }
+
+    /// Runs the client until the storm is over.
+    pub(super) fn search(&self, storm: &Storm, seed: u64) {
+        let (mut random, mut connection, mut compared) = (Random::new(seed), None, 0);
+        for serial in (1..).take_while(|_| !storm.is_over()) {
+            thread::sleep(PAUSE);
+            let Ok(_writing) = storm.writing.try_read() else {
+                connection = None;
+                continue;
+            };
+            connection = connection.or_else(|| connect(random.pick::<String>(&storm.endpoints)));
+            connection.take_if(|client| {
+                self.round(storm, client, &mut random, serial)
+                    .map(|count| compared += count)
+                    .is_err()
+            });
+        }
+        storm.log(format_args!("search: {compared} queries were compared with a scan"));
+        if compared == 0 && !storm.has_failed() {
+            storm.fail("no query was answered".to_owned());
+        }
+    }
+
+    /// Returns the number of compared queries.
+    fn round(
+        &self,
+        storm: &Storm,
+        client: &mut Client,
+        random: &mut Random,
+        serial: usize,
+    ) -> io::Result<u64> {
+        let (key, lowest) =
+            (random.between(0, KEYS - 1), serial.saturating_sub(random.between(0, 4 * KEYS)));
+        let write = if random.between(1, 8) == 1 { "DEL K" } else { self.write };
+        call(
+            client,
+            &write
+                .replace(" K", &format!(" doc:{key}"))
+                .replace(" N", &format!(" {serial}"))
+                .replace(":N", &format!(":{serial}")),
+        )?;
+        let before = self.scan(client)?;
+        let reply = call(
+            client,
+            &format!("FT.SEARCH found @n:[{lowest},+inf] NOCONTENT SORTBY n LIMIT 0 {KEYS}"),
+        )?;
+        if matches!(&reply, Response::Error(text) if text.contains("no such index") || text.contains("definitions"))
+        {
+            storm.fail(format!("the index is damaged: {reply:?}"));
+        }
+        let found = words(reply)?;
+        if self.scan(client)? != before {
+            return Ok(0);
+        }
+        let hits = Vec::from_iter(
+            before
+                .into_iter()
+                .filter(|(number, _)| *number >= lowest)
+                .map(|(_, key)| format!("doc:{key}")),
+        );
+        if found != [vec![hits.len().to_string()], hits.clone()].concat() {
+            storm.fail(format!("a query from {lowest} has found {found:?}, and a scan {hits:?}"));
+        }
+        Ok(1)
+    }
+
+    /// The number of each document with its key, in ascending order.
+    fn scan(&self, client: &mut Client) -> io::Result<Vec<(usize, usize)>> {
+        let reads = (0..KEYS).map(|key| self.read.replace(" K", &format!(" doc:{key}")) + "\r\n");
+        client.send(reads.collect::<String>().as_bytes())?;
+        let mut documents = Vec::new();
+        for key in 0..KEYS {
+            for word in words(client.receive()?.0)? {
+                documents.push((word.parse().map_err(io::Error::other)?, key));
+            }
+        }
+        documents.sort_unstable();
+        Ok(documents)
+    }
+}
