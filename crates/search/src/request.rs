@@ -83,7 +83,10 @@ pub(crate) fn parse_loads<'a>(
 pub(crate) fn parse_limit(words: &mut Words<'_, '_>) -> Result<Range<usize>> {
     let mut count = || words.count("LIMIT", 0..=i64::MAX as usize);
     let offset = count()?;
-    Ok(offset..offset + count()?)
+    match count()? {
+        0 if offset > 0 => Err(error("The `offset` of the LIMIT must be 0 when `num` is 0")),
+        count => Ok(offset..offset + count),
+    }
 }
 
 impl<'a> Request<'a> {

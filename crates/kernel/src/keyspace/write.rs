@@ -273,7 +273,7 @@ impl Keyspace {
     }
 
     #[inline]
-    fn is_shared(&self, key: &[u8]) -> bool {
+    pub(super) fn is_shared(&self, key: &[u8]) -> bool {
         self.region_of(key).is_some()
     }
 }
