@@ -121,8 +121,8 @@ mod tests {
         for (rules, expect) in [
             ("on ~a* -@all +get", "reset allchannels on ~a* -@all +get"),
             (
-                "on resetchannels alldbs +@all -json.set -@search -keys",
-                "reset on resetchannels +@all -keys",
+                "on resetchannels alldbs +@all -ts.add -@timeseries -@json -keys",
+                "reset on resetchannels +@all -@json -keys",
             ),
             ("on &* db=1 (~b* +get)", "reset on &* db=1 (~b* +get)"),
         ] {

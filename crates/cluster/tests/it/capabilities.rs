@@ -15,6 +15,9 @@ const ALL: Capabilities = Capabilities::ALL;
 const NONE: Capabilities = Capabilities::NONE;
 /// The capabilities that an agent of 0.2.0 holds back.
 const OF_AGENTS: &[Capability] = &[
+    Capability::Json,
+    Capability::Search,
+    Capability::Bloom,
     Capability::StoreTasks,
     Capability::StoreEncryption,
     Capability::RoutedAddress,
@@ -112,6 +115,9 @@ fn a_process_holds_back_only_the_capabilities_that_concern_it() {
     };
     let of_agents = set(OF_AGENTS);
     let of_nodes = set(&[
+        Capability::Json,
+        Capability::Search,
+        Capability::Bloom,
         SlotComparison,
         RouteQueries,
         Capability::Regions,
@@ -140,6 +146,9 @@ fn a_process_holds_back_only_the_capabilities_that_concern_it() {
             set(&[
                 RouteQueries,
                 Capability::ProxyHandover,
+                Capability::Json,
+                Capability::Search,
+                Capability::Bloom,
                 Capability::AutoGroups,
                 Capability::DataFirstOrder,
                 Capability::ProxyCache,

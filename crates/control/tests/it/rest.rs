@@ -314,6 +314,10 @@ async fn no_instance_gets_a_redis_version_while_a_host_lacks_the_parameter() {
         host.capabilities - api::Capability::RedisVersion - api::Capability::Transactions;
     host.capabilities =
         host.capabilities - api::Capability::DataFirstOrder - api::Capability::AutoGroups;
+    host.capabilities = host.capabilities
+        - api::Capability::Json
+        - api::Capability::Search
+        - api::Capability::Bloom;
     host.exchange(client).await.expect("orders");
     assert!(host.orders.nodes[0].params.is_empty());
     let mut versioned = instance("cache", 1, 7000);
