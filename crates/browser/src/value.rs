@@ -350,13 +350,15 @@ impl Reader<'_> {
 
     /// A Bloom filter cannot list its items, so its figures are shown like the fields of a hash.
     async fn filter(&self) -> Result<Read, ApiError> {
-        let figures =
-            whole_items(self.send(&Batch::of(&[b"BF.INFO", &self.part.key])).await?.first())?;
+        let figures = match self.send(&Batch::of(&[b"BF.INFO", &self.part.key])).await?.first() {
+            Response::Map(pairs) => pairs.into_iter().flat_map(<[Response; 2]>::from),
+            other => return Err(unexpected(&other)),
+        };
         let shown = |figure: Response| match figure {
             Response::Integer(number) => Response::Bulk(number.to_string().into_bytes()),
             other => Response::Bulk(text(&other).into_bytes()),
         };
-        let items = Elements::default().take_pairs(figures.into_iter().map(shown).collect());
+        let items = Elements::default().take_pairs(figures.map(shown).collect());
         Ok(Read { items: Items::Hash(items), cursor: String::new(), cut: Vec::new() })
     }
 
