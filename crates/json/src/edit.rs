@@ -8,14 +8,15 @@
 //! Invariant: the locations of an edit descend. A change then shifts or replaces no location of a later change, so each location
 //! means the same in the document before the edit.
 
-use std::ops::Range;
-
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 use crate::location::{Location, Step};
 use crate::packed::{self, check_run, check_value};
 use crate::value::{Array, Json, Object};
 use crate::{DEPTH_MAX, DOCUMENT_BYTES_MAX, Document, Error};
+
+/// Most changes fit into this room.
+const SHORT_CHANGE_BYTES: usize = 48;
 
 /// What happens at a location. The bytes are packed values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -148,8 +149,7 @@ impl<'a> Iterator for Changes<'a> {
 #[derive(Debug, Default)]
 pub struct Edit {
     bytes: Vec<u8>,
-    /// Where each change lies in `bytes`.
-    spans: Vec<Range<usize>>,
+    has_several: bool,
     /// At least the bytes that the changes add to a packed document.
     added_bytes: usize,
     replaces_root: bool,
@@ -175,7 +175,7 @@ impl Edit {
         }
         let start = self.bytes.len();
         put_change(&mut self.bytes, location, change);
-        self.spans.push(start..self.bytes.len());
+        self.has_several = start > 0;
         if !matches!(change, Change::Remove | Change::Keep { .. }) {
             // The length of each array or object on the way may get more bytes.
             let heads = location.count() * packed::LONG_HEAD_BYTES;
@@ -190,29 +190,30 @@ impl Edit {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.spans.is_empty()
+        self.bytes.is_empty()
     }
 
     /// The bytes for the log, unless the edit could make the document too large.
-    pub fn finish(mut self, document: Option<&Document>) -> Result<Vec<u8>, Error> {
+    pub fn finish(self, document: Option<&Document>) -> Result<Vec<u8>, Error> {
         let kept =
             document.filter(|_| !self.replaces_root).map_or(0, |it| it.root().packed_bytes());
         if self.added_bytes > 0 && kept + self.added_bytes > DOCUMENT_BYTES_MAX {
             return Err(Error::TooLarge);
         }
-        if self.spans.len() <= 1 {
+        if !self.has_several {
             return Ok(self.bytes);
         }
-        let location = |span: &Range<usize>| take_bytes(&mut &self.bytes[span.clone()]);
-        self.spans.sort_by(|one, other| location(other).cmp(&location(one)));
-        self.spans.dedup_by(|one, other| location(one) == location(other));
+        let mut changes = Vec::from_iter(Changes(&self.bytes));
+        changes.sort_by_key(|(location, _)| std::cmp::Reverse(*location));
+        changes.dedup_by_key(|(location, _)| *location);
         let mut bytes = Vec::with_capacity(self.bytes.len());
-        self.spans.into_iter().for_each(|span| bytes.extend_from_slice(&self.bytes[span]));
+        changes.into_iter().for_each(|(location, change)| put_change(&mut bytes, location, change));
         Ok(bytes)
     }
 }
 
 fn put_change(out: &mut Vec<u8>, location: Location<'_>, change: Change<'_>) {
+    out.reserve(location.0.len() + SHORT_CHANGE_BYTES);
     put_bytes(out, location.0);
     change.put(out);
 }

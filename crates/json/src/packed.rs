@@ -104,8 +104,19 @@ pub(crate) fn take_name<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
 #[inline]
 pub(crate) fn take_raw<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     let all = *input;
-    take(input)?;
+    skip(input)?;
     Some(&all[..all.len() - input.len()])
+}
+
+/// As [`take`], without the value.
+#[inline]
+pub(crate) fn skip(input: &mut &[u8]) -> Option<()> {
+    let length = match *input.first()? {
+        tag @ SHORT_STRING.. => 1 + usize::from(tag - SHORT_STRING),
+        SMALL_INTEGER.. | NULL | FALSE | TRUE => 1,
+        _ => return take(input).map(drop),
+    };
+    input.split_off(..length).map(drop)
 }
 
 #[inline]

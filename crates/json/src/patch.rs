@@ -23,14 +23,18 @@ pub fn set(
     value: &Packed,
     condition: Condition,
 ) -> Result<Option<Edit>, Error> {
-    let found = document.map_or(Ok(Vec::new()), |it| path.find(it))?;
+    let (only, found) = match document {
+        Some(document) if path.is_singular() => (path.find_only(document), Vec::new()),
+        Some(document) => (None, Found::outermost(path.find(document)?)),
+        None => (None, Vec::new()),
+    };
     let mut edit = Edit::default();
-    match (found.is_empty(), condition) {
+    match (only.is_none() && found.is_empty(), condition) {
         (true, Condition::IfPresent) | (false, Condition::IfMissing) => return Ok(None),
         (true, _) => return add(document, path, value),
         (false, _) => {}
     }
-    for found in Found::outermost(found) {
+    for found in only.iter().chain(&found) {
         edit.push(found.location(), Change::Set(value.as_bytes()))?;
     }
     Ok(Some(edit))

@@ -115,6 +115,26 @@ impl Node {
         }
     }
 
+    /// Replaces a value by a value of the same length, inside of a small node that nobody shares.
+    #[inline]
+    fn overwrite(&mut self, has_name: bool, location: Location<'_>, new: &[u8]) -> Option<()> {
+        let Node::Packed(bytes) = self else { return None };
+        let bytes = Arc::get_mut(bytes).filter(|bytes| bytes.len() <= PACKED_BYTES_MAX)?;
+        let mut old = split_name(bytes, has_name).1;
+        for step in location {
+            let mut rest = match (packed::first(old), step) {
+                (Json::Array(array), Step::Index(index)) => split_run(array.as_packed()?, index).1,
+                (Json::Object(object), Step::Name(name)) => {
+                    split_name(split_members(object.as_packed()?, Some(name)).1, true).1
+                }
+                _ => return None,
+            };
+            old = take_raw(&mut rest)?;
+        }
+        let start = old.as_ptr().addr() - bytes.as_ptr().addr();
+        (old.len() == new.len()).then(|| bytes[start..start + new.len()].copy_from_slice(new))
+    }
+
     /// Changes a root or a member.
     pub(crate) fn change(
         &mut self,
@@ -123,6 +143,11 @@ impl Node {
         change: Change<'_>,
         discard: &mut Discard<'_>,
     ) {
+        if let Change::Set(value) = change
+            && self.overwrite(has_name, location, value).is_some()
+        {
+            return;
+        }
         let mut bytes = Vec::new();
         let new = match (&mut *self, change) {
             (_, Change::Set(value)) if location.is_root() && !has_name => value,
@@ -453,7 +478,7 @@ fn split_name(bytes: &[u8], has_name: bool) -> (&[u8], &[u8]) {
 /// Splits packed values after `count` values, or at their end.
 fn split_run(run: &[u8], count: usize) -> (&[u8], &[u8]) {
     let mut rest = run;
-    (0..count).map_while(|_| packed::take(&mut rest)).for_each(drop);
+    (0..count).map_while(|_| packed::skip(&mut rest)).for_each(drop);
     run.split_at(run.len() - rest.len())
 }
 
@@ -469,7 +494,7 @@ fn split_members<'m>(members: &'m [u8], name: Option<&[u8]>) -> (&'m [u8], &'m [
 /// Takes a member from the front. Returns its name and all of its bytes.
 pub(crate) fn take_member<'m>(input: &mut &'m [u8]) -> Option<(&'m [u8], &'m [u8])> {
     let (all, name) = (*input, take_name(input)?);
-    packed::take(input)?;
+    packed::skip(input)?;
     Some((name, &all[..all.len() - input.len()]))
 }
 

@@ -222,7 +222,7 @@ impl<'a> Object<'a> {
             Form::Packed(mut run) => {
                 let mut rest = run;
                 while packed::take_name(&mut rest).is_some_and(|found| found != name) {
-                    packed::take(&mut rest);
+                    packed::skip(&mut rest);
                     run = rest;
                 }
                 Members { run, nodes: [].iter() }

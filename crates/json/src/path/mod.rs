@@ -13,11 +13,12 @@ use std::borrow::Cow;
 use filter::Test;
 use walk::Walk;
 
-use crate::location::Location;
+use crate::location::{Location, Step};
 use crate::value::Json;
 use crate::{Document, Error};
 
 const MATCHES_MAX: usize = 4 << 20;
+const SHORT_LOCATION_BYTES: usize = 64;
 
 #[derive(Debug)]
 pub struct Path<'p> {
@@ -81,14 +82,57 @@ impl<'p> Path<'p> {
         self.segments.is_empty()
     }
 
+    /// Whether the path has at most one match in any document.
+    #[inline]
+    pub fn is_singular(&self) -> bool {
+        self.segments.iter().all(Segment::is_singular)
+    }
+
+    /// The match of a singular path. `visit` gets the steps to that match.
+    #[inline]
+    pub fn only_value<'a>(
+        &self,
+        document: &'a Document,
+        mut visit: impl FnMut(Step<'_>),
+    ) -> Option<Json<'a>> {
+        self.segments.iter().try_fold(document.root(), |value, segment| {
+            match (&segment.first, value) {
+                (Selector::Name(name), Json::Object(object)) => {
+                    visit(Step::Name(name));
+                    object.get(name)
+                }
+                (&Selector::Index(index), Json::Array(array)) => {
+                    let index = walk::place_of(index, array)?;
+                    visit(Step::Index(index));
+                    array.get(index)
+                }
+                _ => None,
+            }
+        })
+    }
+
     /// The matches, in the order of the standard.
     pub fn values<'a>(&'a self, document: &'a Document) -> Result<Vec<Json<'a>>, Error> {
+        if self.is_singular() {
+            return Ok(Vec::from_iter(self.only_value(document, |_| ())));
+        }
         collect(&self.segments, Walk::new(document, false), |_, value| value)
     }
 
     /// As [`Path::values`], with locations.
     pub fn find<'a>(&'a self, document: &'a Document) -> Result<Vec<Found<'a>>, Error> {
+        if self.is_singular() {
+            return Ok(Vec::from_iter(self.find_only(document)));
+        }
         find(&self.segments, document)
+    }
+
+    /// As [`Path::only_value`], with the location.
+    #[inline]
+    pub(crate) fn find_only<'a>(&self, document: &'a Document) -> Option<Found<'a>> {
+        let mut location = Vec::with_capacity(SHORT_LOCATION_BYTES);
+        let value = self.only_value(document, |step| step.put(&mut location))?;
+        Some(Found { location, value })
     }
 
     /// For a path without a match: the value that would have the last name of the path as a member, and that name.
@@ -97,7 +141,7 @@ impl<'p> Path<'p> {
         document: &'a Document,
     ) -> Result<Option<(Found<'a>, &'a [u8])>, Error> {
         let Some((last, parent)) = self.segments.split_last() else { return Ok(None) };
-        if !self.segments.iter().all(Segment::is_singular) {
+        if !self.is_singular() {
             return Err(Error::NotStatic);
         }
         let Selector::Name(name) = &last.first else { return Err(Error::NoSuchIndex) };

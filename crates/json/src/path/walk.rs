@@ -71,8 +71,7 @@ impl<'a> Walk<'a> {
                 object.get(name).map_or(Ok(()), |child| self.enter(Step::Name(name), child, then))
             }
             (&Selector::Index(index), Json::Array(array)) => {
-                let index = if index < 0 { index + array.len() as i64 } else { index };
-                usize::try_from(index).map_or(Ok(()), |index| self.element(array, index, then))
+                place_of(index, array).map_or(Ok(()), |index| self.element(array, index, then))
             }
             (&Selector::Slice { start, end, step }, Json::Array(array)) => {
                 slice(start, end, step, array.len() as i64).try_for_each(|index| {
@@ -130,6 +129,11 @@ impl<'a> Walk<'a> {
         self.location.iter_mut().for_each(|location| location.truncate(length));
         Ok(())
     }
+}
+
+/// A negative index counts from the end.
+pub(super) fn place_of(index: i64, array: Array<'_>) -> Option<usize> {
+    usize::try_from(if index < 0 { index + array.len() as i64 } else { index }).ok()
 }
 
 /// The indexes of a slice, by section 2.3.4.2.2 of the standard.

@@ -48,7 +48,14 @@ fn print(
     target: &Target<'_>,
     style: Style<'_>,
 ) -> Result<bool, Stop> {
-    let values = target.path.values(document)?;
+    let (only, all);
+    let values = if target.path.is_singular() {
+        only = target.path.only_value(document, |_| ());
+        only.as_slice()
+    } else {
+        all = target.path.values(document)?;
+        &all[..]
+    };
     let mut text = Vec::with_capacity(values.first().map_or(0, |it| it.packed_bytes() * 3 / 2) + 8);
     let mut printer = Printer::new(&mut text, style);
     match (target.path.is_legacy, values.first()) {
