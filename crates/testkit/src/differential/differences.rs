@@ -48,14 +48,6 @@ pub(super) const KNOWN: &[Known] = &[
         leaves_other_data: false,
     },
     Known {
-        command: "ACL CAT",
-        release: None,
-        redis: "\"scripting\"",
-        pollux: "\"scripting\" \"json\" \"search\" \"bloom\"]",
-        reason: "Pollux has the categories of JSON, search and Bloom filters",
-        leaves_other_data: false,
-    },
-    Known {
         command: "XREAD",
         release: Some(Release::V70),
         redis: "(is served)",

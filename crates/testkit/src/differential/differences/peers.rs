@@ -58,6 +58,15 @@ const ACCEPTED: &[Accepted] = &[
     )
     .with_other_data(),
     row(
+        &[Release::V70, Release::V72, Release::Redis8, Release::Valkey9],
+        "ACL CAT",
+        EqualAfter(|text| {
+            let without = |text: String, name| text.replace(&format!(" \"{name}\""), "");
+            ["array", "json", "search", "bloom"].into_iter().fold(text.to_owned(), without)
+        }),
+        "Pollux has JSON, search and Bloom filters, but no arrays",
+    ),
+    row(
         REDIS,
         WITH_COORDINATES,
         EqualAfter(|text| with_numbers(text, |it| format!("{it:.12}"))),
