@@ -70,6 +70,7 @@ pub(crate) fn search_seeds() -> Vec<Vec<u8>> {
         "(@n:[(0 +inf] | @n>=$n | ismissing(@t))=>[KNN 2 @v $v EF_RUNTIME 9 AS d];PARAMS;4;v;ab;n;1;DIALECT;2",
         "@g:[13 52 90 km] @v:[VECTOR_RANGE 9 $v]=>{$YIELD_DISTANCE_AS: d};PARAMS;2;v;ab;RETURN;3;$.a;AS;a;DIALECT;2",
         "*;LOAD;2;@n;@s;APPLY;format(\"%s\", substr(upper(@s), 1, -1));AS;u;FILTER;(@n ^ 2 % 3 > -1) && !exists(@u)",
+        "*;LOAD;1;@n;APPLY;parsetime(timefmt(@n, \"%Y-%m-%d %j %-H %.3f %z\"), \"%Y-%m-%d %j %H %.3f %z\");AS;t",
         "*;GROUPBY;1;@t;REDUCE;QUANTILE;2;@n;0.5;REDUCE;FIRST_VALUE;3;@s;BY;@n;AS;f;SORTBY;2;@f;DESC;MAX;3;WITHCURSOR;COUNT;1",
         "ON;HASH;PREFIX;1;a;STOPWORDS;1;red;SCHEMA;s;TEXT;WEIGHT;2;v;VECTOR;HNSW;8;TYPE;UINT8;DIM;2;DISTANCE_METRIC;IP;M;4",
     ];

@@ -1,9 +1,10 @@
-"""Measures JSON and search at an empty `pollux server`: memory, CPU time beside hashes, and vectors beside faiss.
+"""Measures JSON and search at an empty `pollux server`: memory, stalls, CPU time beside hashes, and vectors beside faiss.
 
-usage: python tests/search/cost.py PORT VECTORS.npy
+usage: python tests/search/cost.py PORT VECTORS.npy [memory] [stalls] [paths] [vectors]
 
 Needs the packages faiss-cpu, numpy and redis, and redis-benchmark. The file has real embeddings of the length 1, as rows of
-32-bit floats. Its last 500 rows are the queries. The times of Pollux include its network and protocol.
+32-bit floats. Its last 500 rows are the queries.
+`embed.py` makes such a file. The times of Pollux include its network and protocol.
 """
 
 import json
@@ -16,7 +17,7 @@ import faiss
 import numpy as np
 import redis
 
-PORT, FILE = sys.argv[1:]
+PORT, FILE, *CHOSEN = sys.argv[1:]
 SERVER = redis.Redis(port=int(PORT), protocol=2, socket_timeout=600)
 QUERIES, NEAREST, DOCUMENTS, REQUESTS = 500, 10, 200_000, 1_000_000
 
@@ -62,6 +63,27 @@ def memory() -> None:
         SERVER.execute_command("FT.SEARCH", "i", "*", "LIMIT", 0, 0)
         sizes.append(figure("total_index_memory_sz_mb"))
     print(f"an index after ten times as many updates as documents: {sizes[-1] / sizes[0]:.2f} x its first size")
+
+
+def stalls() -> None:
+    send(("JSON.SET", f"user:{number:09}", "$", document(number)) for number in range(DOCUMENTS))
+    SERVER.execute_command(*"FT.CREATE i ON JSON SCHEMA $.email AS e TAG $.id AS n NUMERIC".split())
+    SERVER.execute_command(*"FT.SEARCH i * LIMIT 0 0 TIMEOUT 0".split())
+    for command in (
+        f"FT.SEARCH i * LIMIT 0 {DOCUMENTS}",
+        "FT.SEARCH i * SORTBY e DESC",
+        "FT.AGGREGATE i * GROUPBY 1 @e REDUCE SUM 1 @n AS sum SORTBY 2 @sum DESC",
+        "FT.DROPINDEX i DD",
+    ):
+        began, waits = time.monotonic(), []
+        with subprocess.Popen(["redis-cli", "-e", "-p", PORT, *command.split()], stdout=subprocess.DEVNULL) as client:
+            while client.poll() is None:
+                before = time.monotonic()
+                SERVER.json().set(f"user:{len(waits):09}", "$", {"id": 1})
+                waits.append(time.monotonic() - before)
+        if client.returncode != 0:
+            raise SystemExit(f"{command} has failed")
+        print(f"{command}: {1e3 * (time.monotonic() - began):.0f} ms; a writer waits at most {1e3 * max(waits):.1f} ms")
 
 
 def paths() -> None:
@@ -122,6 +144,7 @@ def vectors() -> None:
 
 if SERVER.dbsize() > 0:
     raise SystemExit("the server must be empty")
-for measure in (memory, paths, vectors):
-    measure()
-    SERVER.flushall()
+for measure in (memory, stalls, paths, vectors):
+    if not CHOSEN or measure.__name__ in CHOSEN:
+        measure()
+        SERVER.flushall()

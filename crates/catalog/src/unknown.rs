@@ -6,9 +6,33 @@ use wire::resp::reply::ErrorReply;
 
 use crate::{Args, CommandSpec};
 
+/// The beginnings of the commands of Redis' search and sketches that are not built.
+const UNBUILT: [&str; 12] = [
+    "FT.CONFIG",
+    "FT.DICT",
+    "FT.EXPLAIN",
+    "FT.HYBRID",
+    "FT.PROFILE",
+    "FT.SPELLCHECK",
+    "FT.SUG",
+    "FT.SYN",
+    "CF.",
+    "CMS.",
+    "TOPK.",
+    "TDIGEST.",
+];
+
 /// The reply to a command that does not exist, with the beginning of its arguments.
 pub fn unknown_command(args: &Args<'_>) -> ErrorReply {
     let name = String::from_utf8_lossy(cut(args.key(0), 128));
+    let is_unbuilt =
+        |start: &&str| name.get(..start.len()).is_some_and(|it| it.eq_ignore_ascii_case(start));
+    if UNBUILT.iter().any(is_unbuilt) {
+        return format!(
+            "ERR unknown command '{name}': this command of Redis is not supported by Pollux"
+        )
+        .into();
+    }
     let mut text = format!("ERR unknown command '{name}', with args beginning with: ");
     let mut shown = 0;
     for arg in args.iter_from(1) {

@@ -68,7 +68,8 @@ impl Eviction {
     }
 }
 
-/// Memory that causes no eviction: data not yet sent to replicas, and data that the log and a snapshot have not yet written.
+/// Memory that causes no eviction: data not yet sent to replicas, data that the log and a snapshot have not yet written, and
+/// the rows of running queries.
 /// Evicting a key that a snapshot has not reached copies the key. If that copy counted, it would cause the next eviction.
 /// Redis also excludes these buffers (`freeMemoryGetNotCountedMemory` in evict.c), and the pages copied for its child process.
 pub(crate) fn not_counted(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
@@ -82,7 +83,7 @@ pub(crate) fn log_tail_bytes(keys: &Keyspace) -> u64 {
 
 /// [`not_counted`] less [`log_tail_bytes`].
 pub(crate) fn not_counted_without_log(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
-    let snapshot = keys.store().bytes_kept_for_snapshot();
+    let snapshot = keys.store().bytes_kept_for_snapshot() + store::indexes::held_bytes();
     let waiting =
         front.replica_buffers() + keys.open_bytes() + snapshot + net::thread_buffer_bytes();
     // An eviction adds a stamp. The config servers bound the stamps, by shutting out a region that is away.

@@ -1,25 +1,27 @@
-//! The search indexes of a node, the clients that wait for an index, and the thread for long queries.
+//! The search indexes of a node, and the commands of search that are parked.
 //!
 //! ```text
-//!   query --index is not current--> parked; each turn gives that index a slice
-//!         --takes over 1 ms-------> parked; the thread selects the hits, and the index is frozen meanwhile
-//!         --otherwise-------------> reply
+//!   Begin --index is current--> Selecting --> Reading --> Answering --> Answered
+//!   slices for the index        in a thread   in slices   in a thread
+//!                                   '-------> Deleting, in slices (FT.DROPINDEX with DD)
 //! ```
 //!
-//! Invariants
-//! - The thread reads only an index, never the store.
-//! - Without an index, a turn pays one comparison.
+//! A short command passes all stages at once, in the executor. So does a command that cannot be parked.
+//!
+//! Invariant: without an index, a turn pays one comparison.
+
+mod threads;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{io, thread};
 
 use base::Awake;
-use crossbeam_channel::{Receiver, Sender};
-use net::{Token, Wake};
-use search::{Cursors, Halt, Index, Indexes, Selected, Selection};
+use net::Token;
+use search::{Cursors, Indexes, Key, Reader, Rows};
+use store::Graveyard;
+pub(crate) use threads::Task;
+use threads::Threads;
+use wire::resp::reply::ErrorReply;
 
 use crate::client::ClientId;
 use crate::clock::awake_clock;
@@ -27,7 +29,7 @@ use crate::environment::Environment;
 use crate::keyspace::Keyspace;
 use crate::pacer::{Others, Pacer};
 
-/// The longest time that the executor spends on one slice for a waiting client, or on the selection of one query.
+/// The longest time that the executor spends on one slice for a waiting client.
 pub(crate) const SLICE: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Default)]
@@ -42,44 +44,57 @@ pub(crate) struct Searches {
     pub(crate) resumed: Option<Wait>,
     /// The checksum of the key groups that a query has last seen while no transaction could change them.
     pub(crate) settled_grouping: u64,
-    thread: Option<Sender<Job>>,
+    pub(crate) threads: Threads,
 }
 
-/// The state of a parked query.
+/// The state of a command of search.
 #[derive(Debug)]
 pub(crate) struct Wait {
     pub(crate) client: ClientId,
     pub(crate) until: Awake,
+    /// Parked commands take turns in the order of this time.
+    pub(crate) parked_at: Awake,
     /// The serial of the index.
     pub(crate) index: u64,
-    /// The selections that the thread has begun for this query.
-    pub(crate) attempts: u8,
-    /// The checksum of the key groups when the query began.
-    pub(crate) grouping: Option<u64>,
-    pub(crate) running: Option<Running>,
+    /// The query has begun again, because a large hit has changed.
+    pub(crate) is_repeated: bool,
+    pub(crate) stage: Stage,
+    pub(crate) graveyard: Graveyard,
 }
 
-/// A selection in the thread. Dropping this value cancels the selection.
-#[derive(Debug)]
-pub(crate) struct Running {
-    /// Keeps the index frozen until the values of the hits are read.
-    pub(crate) index: Arc<Index>,
-    pub(crate) result: Receiver<Result<Selected, Halt>>,
-    is_cancelled: Arc<AtomicBool>,
+#[derive(Debug, Default)]
+pub(crate) enum Stage {
+    #[default]
+    Begin,
+    /// The index is frozen meanwhile.
+    Selecting(Task<Result<Stage, ErrorReply>>),
+    Reading(Box<Reader>),
+    Deleting(Vec<Key>),
+    Answering(Task<Result<Stage, ErrorReply>>),
+    /// The reply, or else the rows for a cursor.
+    Answered(Vec<u8>, Option<Rows>),
 }
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.is_cancelled.store(true, Ordering::Relaxed);
+impl Wait {
+    /// Gives up the work so far, and frees its memory in the background.
+    pub(crate) fn restart(&mut self) {
+        match &self.stage {
+            Stage::Begin => return,
+            Stage::Selecting(task) | Stage::Answering(task) => task.cancel(),
+            _ => {}
+        }
+        self.graveyard.discard(std::mem::take(&mut self.stage), usize::MAX);
+    }
+
+    fn is_selecting(&self) -> bool {
+        matches!(self.stage, Stage::Selecting(_))
     }
 }
 
-#[derive(Debug)]
-struct Job {
-    index: Arc<Index>,
-    selection: Selection,
-    result: Sender<Result<Selected, Halt>>,
-    is_cancelled: Arc<AtomicBool>,
+impl Drop for Wait {
+    fn drop(&mut self) {
+        self.restart();
+    }
 }
 
 impl Searches {
@@ -94,51 +109,24 @@ impl Searches {
         self.rest.unwrap_or(Duration::MAX)
     }
 
-    /// Hands a selection to the thread, which starts with the first such selection.
-    pub(crate) fn submit(
-        &mut self,
-        index: Arc<Index>,
-        selection: Selection,
-        wake: Wake,
-    ) -> io::Result<Running> {
-        let thread = match &self.thread {
-            Some(thread) => thread,
-            None => self.thread.insert(start_thread(wake)?),
-        };
-        let ((sender, result), is_cancelled) =
-            (crossbeam_channel::bounded(1), Arc::<AtomicBool>::default());
-        let job = Job {
-            index: Arc::clone(&index),
-            selection,
-            result: sender,
-            is_cancelled: Arc::clone(&is_cancelled),
-        };
-        thread.send(job).map_err(io::Error::other)?;
-        Ok(Running { index, result, is_cancelled })
-    }
-
     /// Lets all indexes thaw, for a command that cannot be parked. The cancelled queries begin again.
     pub(crate) fn cancel_selections(&mut self) {
-        self.waits.values_mut().for_each(|wait| wait.running = None);
+        self.waits.values_mut().filter(|wait| wait.is_selecting()).for_each(Wait::restart);
     }
 
-    /// The clients whose queries can go on. Finished selections come first, because they keep their indexes frozen.
+    /// The clients whose commands can go on, in the order of their turns.
     pub(crate) fn ready(&self, now: Awake) -> Vec<Token> {
-        let running = || {
-            self.waits
-                .iter()
-                .filter_map(|(token, wait)| Some((*token, wait, wait.running.as_ref()?)))
+        let selecting = self.waits.values().filter(|wait| wait.is_selecting());
+        let frozen = Vec::from_iter(selecting.map(|wait| wait.index));
+        let can_go_on = |wait: &Wait| match &wait.stage {
+            Stage::Begin => !frozen.contains(&wait.index),
+            Stage::Selecting(task) | Stage::Answering(task) => task.is_done(),
+            Stage::Reading(_) | Stage::Deleting(_) | Stage::Answered(..) => true,
         };
-        let finished = running().filter(|(_, wait, it)| !it.result.is_empty() || now >= wait.until);
-        let frozen = Vec::from_iter(running().map(|(_, wait, _)| wait.index));
-        let mut others = Vec::from_iter(self.waits.iter().filter(|(_, wait)| {
-            wait.running.is_none() && (now >= wait.until || !frozen.contains(&wait.index))
-        }));
-        others.sort_by_key(|(_, wait)| wait.until);
-        finished
-            .map(|(token, ..)| token)
-            .chain(others.into_iter().map(|(token, _)| *token))
-            .collect()
+        let mut ready =
+            Vec::from_iter(self.waits.iter().filter(|(_, it)| now >= it.until || can_go_on(it)));
+        ready.sort_by_key(|(_, wait)| wait.parked_at);
+        ready.into_iter().map(|(token, _)| *token).collect()
     }
 
     /// Gives the indexes their share of a turn.
@@ -161,21 +149,4 @@ impl Searches {
             self.rest = Some(Duration::ZERO);
         }
     }
-}
-
-fn start_thread(wake: Wake) -> io::Result<Sender<Job>> {
-    let (sender, jobs) = crossbeam_channel::unbounded();
-    let work = move || {
-        for Job { index, selection, result, is_cancelled } in jobs {
-            let selected = index.select(&selection, &|| is_cancelled.load(Ordering::Relaxed));
-            drop((index, selection));
-            // The client may be gone.
-            drop(result.send(selected));
-            store::memory::settle();
-            if let Err(error) = wake.wake() {
-                tracing::warn!(%error, "the executor could not be woken");
-            }
-        }
-    };
-    thread::Builder::new().name("search".to_owned()).spawn(work).map(|_| sender)
 }

@@ -7,11 +7,12 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use crate::aggregate::Rows;
 use crate::reply::write_rows;
-use crate::value::Fields;
 use crate::words::Words;
 use crate::{ROWS_BYTES_MAX, Result, error};
 
 const CURSORS_MAX: usize = 1024;
+/// The executor writes the pages, so a page ends at this size even before its COUNT.
+const PAGE_BYTES_MAX: usize = 4 << 20;
 const NOT_FOUND: ErrorReply = ErrorReply::new("ERR Cursor not found");
 
 #[derive(Debug, Default)]
@@ -21,9 +22,7 @@ pub struct Cursors(HashMap<u64, Cursor>);
 struct Cursor {
     /// The serial of the index.
     index: u64,
-    /// The next row is the last row.
     rows: Rows,
-    bytes: usize,
     until: UnixMs,
 }
 
@@ -32,23 +31,21 @@ impl Cursors {
     pub fn open(
         &mut self,
         index: u64,
-        mut rows: Rows,
+        rows: Rows,
         (random, now): (u64, UnixMs),
         reply: &mut ReplyWriter<'_>,
     ) -> Result<()> {
         self.expire(now);
-        let bytes = rows.rows.iter().map(Fields::bytes).sum();
-        let held: usize = self.0.values().map(|cursor| cursor.bytes).sum();
-        if self.0.len() >= CURSORS_MAX || held > 0 && held + bytes > ROWS_BYTES_MAX {
+        let held: usize = self.0.values().map(|cursor| cursor.rows.bytes).sum();
+        if self.0.len() >= CURSORS_MAX || held > 0 && held + rows.bytes > ROWS_BYTES_MAX {
             return Err(error(
                 "too many cursors are open. Read cursors to their ends, or use FT.CURSOR DEL",
             ));
         }
-        rows.rows.reverse();
         // JavaScript and Lua keep 53 bits.
         self.write_next(
             (random >> 11).max(1),
-            Cursor { index, rows, bytes, until: now },
+            Cursor { index, rows, until: now },
             None,
             now,
             reply,
@@ -103,13 +100,17 @@ impl Cursors {
         reply: &mut ReplyWriter<'_>,
     ) {
         let (options, rows) = (cursor.rows.cursor.unwrap_or_default(), &mut cursor.rows.rows);
-        let start = rows.len().saturating_sub(count.unwrap_or(options.count));
-        let next = Vec::from_iter(rows.drain(start..).rev());
+        let (count, mut next, mut bytes) = (count.unwrap_or(options.count), Vec::new(), 0);
+        while let Some(row) = rows.pop_if(|_| next.len() < count && bytes < PAGE_BYTES_MAX) {
+            bytes += row.bytes();
+            next.push(row);
+        }
+        let has_more = !rows.is_empty();
         reply.array(2);
         write_rows(cursor.rows.total, &next, reply);
-        reply.count(if start == 0 { 0 } else { id as usize });
-        if start > 0 {
-            cursor.bytes -= next.iter().map(Fields::bytes).sum::<usize>();
+        reply.count(if has_more { id as usize } else { 0 });
+        if has_more {
+            cursor.rows.bytes -= bytes;
             self.0.insert(id, Cursor { until: now.plus_ms(options.idle_ms), ..cursor });
         }
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use base::{SlotSet, UnixMs};
 use store::{Db, Store};
 
-use crate::index::{Index, Selected};
+use crate::index::Index;
 use crate::record::Record;
 use crate::schema::{Definition, Schema};
 use crate::{IsOver, Result, shown};
@@ -50,14 +50,8 @@ impl<'d> Resolved<'d> {
         Definition::alias_target(&self.definition.bytes)
     }
 
-    pub(crate) fn checksum(&self) -> u64 {
+    pub fn checksum(&self) -> u64 {
         wire::rdb::crc64(&self.definition.bytes)
-    }
-
-    /// Whether the hits of an earlier selection still have the values that the index knew.
-    pub fn is_fresh(&self, index: &Index, selected: &Selected, now: UnixMs) -> bool {
-        let changed = self.definition.changed();
-        selected.keys().all(|key| !changed.contains(key) && !index.is_due(key, now))
     }
 }
 
@@ -120,6 +114,12 @@ impl Indexes {
         }
     }
 
+    /// The number of indexes, their documents, and the documents that have failed.
+    pub fn totals(&self) -> [u64; 3] {
+        let sum = |of: fn(&Index) -> u64| self.entries.iter().map(|entry| of(&entry.index)).sum();
+        [self.entries.len() as u64, sum(Index::len), sum(Index::failure_count)]
+    }
+
     /// One slice for the index that a client waits for. Such slices outrun any writes.
     pub fn prepare(
         &mut self,
@@ -142,13 +142,6 @@ impl Indexes {
         name: &[u8],
     ) -> Result<(u64, Arc<Schema>)> {
         self.entry(store, db, name).map(|entry| (entry.serial, Arc::clone(&entry.index.schema)))
-    }
-
-    /// Whether these contents still belong to the definition.
-    pub fn has(&self, resolved: &Resolved<'_>, index: &Arc<Index>) -> bool {
-        self.entries.iter().any(|entry| {
-            entry.serial == resolved.definition.serial && Arc::ptr_eq(&entry.index, index)
-        })
     }
 
     fn entry(&mut self, store: &mut Store, db: u16, name: &[u8]) -> Result<&mut Entry> {
@@ -208,11 +201,7 @@ impl Entry {
     }
 
     fn noted(&self, store: &Store) -> usize {
-        store
-            .db(self.db)
-            .indexes()
-            .get(&self.name)
-            .map_or(0, |definition| definition.changed().len())
+        store.db(self.db).indexes().get(&self.name).map_or(0, store::indexes::Definition::noted)
     }
 
     fn has_work(&self, store: &Store) -> bool {

@@ -16,7 +16,7 @@ impl Part {
         let (index, (read, all)) = (&status.index, status.scan.unwrap_or_default());
         let (others, vectors) = index.memory_bytes();
         let figures = [
-            ("failures", index.failures().count() as f64),
+            ("failures", index.failure_count() as f64),
             ("read", read as f64),
             (
                 "unread",

@@ -3,8 +3,9 @@
 //! ```text
 //!   Store --noted keys--> Indexes --> Index <--select-- Selection <--plan-- Request <--parse-- words
 //!     |                                 |
-//!     |                              Selected --.
-//!     '----------- values of the hits ----------+--> Part --(one of each shard)--> finish --> reply
+//!     |                               hits
+//!     |                                 v
+//!     '------ values of the hits --> Reader --> Part --(one of each shard)--> finish --> reply
 //! ```
 //!
 //! Invariants
@@ -19,6 +20,7 @@ mod indexes;
 mod info;
 mod part;
 mod query;
+mod reader;
 mod record;
 mod reply;
 mod request;
@@ -31,9 +33,10 @@ use wire::resp::reply::ErrorReply;
 
 pub use aggregate::Rows;
 pub use cursors::Cursors;
-pub use index::{Counts, Halt, Index, Selected, Selection};
+pub use index::{Counts, Halt, Index, Key, Selection};
 pub use indexes::{Indexes, Resolved, Shard, Status, resolve};
 pub use part::Part;
+pub use reader::{Progress, Reader};
 pub use reply::finish;
 pub use request::{Kind, Request};
 pub use schema::{Definition, Schema};

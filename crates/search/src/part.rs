@@ -2,18 +2,13 @@
 //!
 //! Invariant: a part names its slots and its key groups. So the parts of an answer prove that no key is missing or counted twice.
 
-use base::number::parse_double;
-use base::{SlotSet, UnixMs};
-use store::Db;
+use base::SlotSet;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
-use crate::index::{Counts, Hit, Index, Order, Selected, Selection};
+use crate::index::{Counts, Index};
 use crate::indexes::Resolved;
-use crate::record::Record;
-use crate::request::{Kind, Load, Request};
-use crate::schema::{FieldKind, Schema};
 use crate::value::{Fields, Name, Value};
-use crate::{IsOver, ROWS_BYTES_MAX, ROWS_MAX, Result, TIMEOUT, error, shown};
+use crate::{ROWS_BYTES_MAX, ROWS_MAX};
 
 #[derive(Debug, Default)]
 pub struct Part {
@@ -38,98 +33,6 @@ pub(crate) struct Row {
     pub(crate) fields: Fields,
 }
 
-/// Where the value of a field of a row comes from.
-#[derive(Clone, Copy)]
-enum Source<'a> {
-    Key,
-    Score,
-    Distance,
-    Text(&'a [u8]),
-    Number(&'a [u8]),
-    /// A name that no document can have.
-    Nowhere,
-}
-
-/// The values that a request reads of each hit.
-struct Reading<'a> {
-    fields: Vec<(Name, Source<'a>)>,
-    reads_all: bool,
-    /// The source of the sort key, unless the index has that key.
-    sort: Option<Source<'a>>,
-}
-
-impl<'a> Reading<'a> {
-    fn of(
-        request: &'a Request<'_>,
-        schema: &'a Schema,
-        selection: &'a Selection,
-    ) -> Result<Reading<'a>> {
-        let (page, probe) =
-            (&request.page, selection.query.probe.as_ref().map(|probe| &*probe.name));
-        let source = |name: &'a [u8], is_typed: bool| match schema
-            .position(name)
-            .map(|at| &schema.fields[at])
-        {
-            _ if probe == Some(name) => Source::Distance,
-            Some(field) if is_typed && matches!(field.kind, FieldKind::Numeric) => {
-                Source::Number(&field.identifier)
-            }
-            Some(field) => Source::Text(&field.identifier),
-            None if name == b"__key" => Source::Key,
-            None if name == b"__score" && request.pipeline.adds_scores => Source::Score,
-            None if schema.is_json && !name.starts_with(b"$") => Source::Nowhere,
-            None => Source::Text(name),
-        };
-        let own = |name: &'a [u8]| Load { source: name, name };
-        let sort = page.sort.map(|(name, _)| name);
-        let (loads, reads_all) = match (request.kind, &page.returned) {
-            (Kind::Aggregate, _) => {
-                (request.pipeline.loads(schema, probe)?, request.pipeline.loads_all)
-            }
-            _ if page.has_no_content => (Vec::new(), false),
-            (_, Some(returned)) => (returned.clone(), false),
-            (_, None) => (probe.into_iter().chain(sort).map(own).collect(), true),
-        };
-        let is_typed = request.kind == Kind::Aggregate;
-        let fields =
-            loads.iter().map(|load| (load.name.into(), source(load.source, is_typed))).collect();
-        let sort = match selection.order {
-            Order::Distance { .. } => Some(Source::Distance),
-            Order::Unknown => sort.map(|name| source(name, true)),
-            Order::Score | Order::Column { .. } => None,
-        };
-        Ok(Reading { fields, reads_all, sort })
-    }
-
-    fn fill(&self, row: &mut Row, record: Record<'_>) {
-        for (name, source) in &self.fields {
-            match source.read(row, record) {
-                Value::Null => {}
-                value => row.fields.set(name, value),
-            }
-        }
-        if self.reads_all {
-            record.load_all(&mut row.fields);
-        }
-    }
-}
-
-impl Source<'_> {
-    fn read(self, row: &Row, record: Record<'_>) -> Value {
-        match self {
-            Source::Key => Value::Text(row.key.clone()),
-            Source::Score => Value::Number(row.score),
-            Source::Distance => row.distance.clone(),
-            Source::Text(identifier) => record.text(identifier).map_or(Value::Null, Value::Text),
-            Source::Number(identifier) => match record.text(identifier) {
-                Some(text) => parse_double(&text).map_or(Value::Text(text), Value::Number),
-                None => Value::Null,
-            },
-            Source::Nowhere => Value::Null,
-        }
-    }
-}
-
 impl Part {
     pub(crate) fn empty(resolved: &Resolved<'_>, index: &Index) -> Part {
         Part {
@@ -139,90 +42,11 @@ impl Part {
         }
     }
 
-    /// Reads the values of the hits, none of which may have changed since the selection.
-    pub fn of_hits(
-        (request, selection, selected): (&Request<'_>, &Selection, Selected),
-        (resolved, index): (&Resolved<'_>, &Index),
-        (db, now): (&Db, UnixMs),
-        is_over: IsOver<'_>,
-    ) -> Result<Part> {
-        let (schema, mut bytes) = (&index.schema, 0);
-        let reading = Reading::of(request, schema, selection)?;
-        let mut each = |rows: &mut [Row], read: &dyn Fn(&mut Row, Record<'_>)| {
-            for (number, row) in rows.iter_mut().enumerate() {
-                let record = db.get(&row.key).and_then(|entry| Record::of(entry, schema, now));
-                record.into_iter().for_each(|(record, _)| read(row, record));
-                bytes += row.key.len() + row.sort_key.bytes() + row.fields.bytes();
-                if bytes > ROWS_BYTES_MAX {
-                    let mib = ROWS_BYTES_MAX >> 20;
-                    return Err(error(format_args!(
-                        "the query reads more than {mib} MiB at a shard. Ask for fewer documents or fields"
-                    )));
-                } else if number % 64 == 63 && is_over() {
-                    return Err(TIMEOUT);
-                }
-            }
-            Ok(())
-        };
-        let row = |Hit { key, score, distance, sort_key }| {
-            let distance = distance.map_or(Value::Null, |it| Value::Number(it.into()));
-            Row { key: key.to_vec(), score, distance, sort_key, fields: Fields::default() }
-        };
-        let mut rows: Vec<Row> = selected.hits.into_iter().map(row).collect();
-        let nearest = selection.query.nearest.map(|nearest| nearest.count as u64);
-        if let Some(source) = reading.sort {
-            each(&mut rows, &|row, record| row.sort_key = source.read(row, record))?;
-            if let Some(wanted) =
-                selection.wanted.filter(|it| nearest.is_none() && *it < rows.len())
-            {
-                rows.select_nth_unstable_by(wanted, |a, b| {
-                    a.compare(b, request.page.sort.map(|it| it.1))
-                });
-                rows.truncate(wanted);
-            }
-        }
-        if reading.reads_all || !reading.fields.is_empty() {
-            each(&mut rows, &|row, record| reading.fill(row, record))?;
-        }
-        let slots = selected.served.as_deref().cloned();
-        let (definition, total) = (resolved.checksum(), selected.total);
-        Ok(Part { slots, grouping: 0, definition, total, nearest, rows })
-    }
-
-    /// For the round before a query with scores. The key of the only row has the counts.
-    pub fn of_counts(selected: &Selected) -> Option<Part> {
-        let rows = vec![Row { key: selected.counts.as_ref()?.encode(), ..Row::default() }];
-        Some(Part { slots: selected.served.as_deref().cloned(), rows, ..Part::default() })
-    }
-
-    /// The sum of the counts in such parts.
+    /// The sum of the counts of words in the parts of the round before a query with scores.
     pub fn counts(parts: &[Part]) -> Counts {
         Counts::sum(&Vec::from_iter(
             parts.iter().flat_map(|part| &part.rows).map(|row| &row.key[..]),
         ))
-    }
-
-    /// For FT.TAGVALS. Each tag is the key of a row.
-    pub fn of_tags(request: &Request<'_>, resolved: &Resolved<'_>, index: &Index) -> Result<Part> {
-        let field = index.schema.position(request.subject);
-        let field =
-            field.filter(|at| matches!(index.schema.fields[*at].kind, FieldKind::Tag { .. }));
-        let field = field
-            .ok_or_else(|| error(format_args!("No such tag field `{}`", shown(request.subject))))?;
-        let rows = index
-            .tags(field)
-            .take(ROWS_MAX + 1)
-            .map(|tag| Row { key: tag.to_vec(), ..Row::default() });
-        let rows = Some(Vec::from_iter(rows)).filter(|rows| rows.len() <= ROWS_MAX);
-        let rows = rows.ok_or_else(|| {
-            error(format_args!("the field has more than {ROWS_MAX} tags at a shard"))
-        })?;
-        Ok(Part { rows, ..Part::empty(resolved, index) })
-    }
-
-    /// Frees many rows in the background.
-    pub fn discard(self, graveyard: &store::Graveyard) {
-        graveyard.discard_vec(self.rows);
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -276,6 +100,10 @@ impl Part {
 }
 
 impl Row {
+    pub(crate) fn bytes(&self) -> usize {
+        self.key.len() + self.sort_key.bytes() + self.fields.bytes()
+    }
+
     /// By the sort key if `is_descending` is given, and else by the score.
     pub(crate) fn compare(&self, other: &Row, is_descending: Option<bool>) -> std::cmp::Ordering {
         let first = match is_descending {

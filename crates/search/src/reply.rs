@@ -5,7 +5,6 @@ use store::Graveyard;
 use wire::resp::reply::{Protocol, ReplyWriter};
 
 use crate::aggregate::Rows;
-use crate::indexes::Resolved;
 use crate::part::{Part, Row};
 use crate::request::{Kind, Page, Request};
 use crate::schema::Schema;
@@ -26,15 +25,15 @@ impl Part {
     }
 }
 
-/// Writes the reply, unless the request wants a cursor. Then the rows for that cursor are returned.
+/// `checksum`: that of the definition. Writes the reply, unless the request wants a cursor. Then the rows for that cursor are returned.
 pub fn finish(
     request: &Request<'_>,
-    (resolved, schema): (&Resolved<'_>, &Schema),
+    (name, checksum, schema): (&[u8], u64, &Schema),
     parts: Vec<Part>,
     (graveyard, is_over): (&Graveyard, IsOver<'_>),
     reply: &mut ReplyWriter<'_>,
 ) -> Result<Option<Rows>> {
-    if parts.iter().any(|part| part.definition != resolved.checksum()) {
+    if parts.iter().any(|part| part.definition != checksum) {
         return Err(error(
             "the shards have different definitions of this index. Drop the index, and create the index again",
         ));
@@ -48,7 +47,7 @@ pub fn finish(
         total = total.min(count);
     }
     match request.kind {
-        Kind::Info => info::write(resolved.name, schema, total, &rows, reply),
+        Kind::Info => info::write(name, schema, total, &rows, reply),
         Kind::TagValues => {
             rows.sort_by(|a, b| a.key.cmp(&b.key));
             rows.dedup_by(|a, b| a.key == b.key);
@@ -72,8 +71,10 @@ pub fn finish(
                 rows.sort_unstable_by(|a, b| a.key.cmp(&b.key));
             }
             let fields = rows.iter_mut().map(|row| std::mem::take(&mut row.fields)).collect();
-            let rows = request.pipeline.run(graveyard.temporary(fields), total, is_over)?;
+            let mut rows = request.pipeline.run(graveyard.temporary(fields), total, is_over)?;
             if rows.cursor.is_some() {
+                rows.rows.reverse();
+                rows.bytes = rows.rows.iter().map(Fields::bytes).sum();
                 return Ok(Some(rows));
             }
             write_rows(rows.total, &rows.rows, reply);

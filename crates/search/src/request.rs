@@ -194,9 +194,11 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
-    /// For FT.SEARCH and FT.AGGREGATE.
+    /// For all commands but FT.INFO.
     pub fn selection(&self, schema: &Schema) -> Result<Selection> {
-        let mut query = query::parse(self.subject, schema, &self.context)?;
+        let tags_of = (self.kind == Kind::TagValues).then(|| self.tag_field(schema)).transpose()?;
+        let text = if tags_of.is_some() { b"*" } else { self.subject };
+        let mut query = query::parse(text, schema, &self.context)?;
         if !self.filters.is_empty() {
             let filter =
                 query::parse(&self.filters.join(&b' '), schema, &Context::default())?.filter;
@@ -237,7 +239,14 @@ impl<'a> Request<'a> {
         }
         let has_scores = uses_scores && !query.filter.scored_terms().is_empty();
         let keys = self.keys.map(|keys| keys.iter().map(|key| key.to_vec()).collect());
-        Ok(Selection { query, keys, order, wanted, has_scores, counts: None, only_counts: false })
+        let (counts, only_counts) = (None, false);
+        Ok(Selection { query, keys, order, wanted, has_scores, counts, only_counts, tags_of })
+    }
+
+    fn tag_field(&self, schema: &Schema) -> Result<usize> {
+        let is_tag = |at: &usize| matches!(schema.fields[*at].kind, FieldKind::Tag { .. });
+        let field = schema.position(self.subject).filter(is_tag);
+        field.ok_or_else(|| error(format_args!("No such tag field `{}`", shown(self.subject))))
     }
 }
 

@@ -17,7 +17,7 @@ const DEFINITION_BYTES_MAX: usize = 256 << 10;
 const DIMENSIONS_MAX: usize = 32_768;
 pub(crate) const EFFORT_MAX: usize = 100_000;
 /// Libraries write the default of Redis, 10, into their schemas. With that effort a search misses a quarter of the neighbours.
-const EF_RUNTIME_MIN: usize = 64;
+const EF_RUNTIME_MIN: usize = 80;
 
 /// A stored definition.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl<'d> Definition<'d> {
 
 #[derive(Debug)]
 pub struct Schema {
-    pub(crate) is_json: bool,
+    pub is_json: bool,
     /// At least one, which may be empty.
     pub prefixes: Vec<Vec<u8>>,
     /// The factor of all scores.

@@ -5,6 +5,10 @@
 use std::sync::Arc;
 
 use wire::bloom::{Header, ItemHash, Step};
+use wire::data_type::DataType;
+
+use crate::graveyard::Graveyard;
+use crate::typed::Editable;
 
 const PAGE_BYTES: usize = 4096;
 
@@ -119,40 +123,6 @@ impl Filter {
         fitting(filter.map(Filter::header), &edit).is_some().then_some(edit)
     }
 
-    /// Makes the whole edit, or nothing.
-    pub(crate) fn apply(&mut self, edit: &[u8]) -> Option<()> {
-        let (steps, contents) = (fitting(Some(self.header()), edit)?, Arc::make_mut(&mut self.0));
-        steps.into_iter().for_each(|step| contents.apply(step));
-        Some(())
-    }
-
-    /// The edit that restores this filter after `edit`.
-    pub(crate) fn undo(&self, edit: &[u8]) -> Option<Vec<u8>> {
-        let (header, old) = (self.header(), Step::Reshape(self.header().clone()));
-        Some(match &fitting(Some(header), edit)?[..] {
-            [Step::Add(item)] => {
-                let (layer, pages) = header.layers.last().zip(self.0.pages.last())?;
-                let mut inverse = encoded([old]);
-                for (at, _) in layer.places(ItemHash::of(item)) {
-                    let offset = header.bytes() - layer.bytes + at as u64;
-                    Step::Write { offset, bytes: &[pages.get(at)] }.put(&mut inverse);
-                }
-                inverse
-            }
-            [Step::Reshape(new), Step::Add(_)] if new.layers.split_last()?.1 == header.layers => {
-                encoded([old])
-            }
-            [Step::Write { offset, bytes }] => {
-                let (layer, at, _) = locate(header, *offset)?;
-                encoded([Step::Write {
-                    offset: *offset,
-                    bytes: &self.0.pages[layer].read(at, bytes.len()),
-                }])
-            }
-            _ => self.to_edit(),
-        })
-    }
-
     pub fn header(&self) -> &Header {
         &self.0.header
     }
@@ -207,6 +177,55 @@ impl Filter {
         size_of::<Contents>()
             + self.header().bytes() as usize
             + self.0.pages.iter().map(layer).sum::<usize>()
+    }
+}
+
+impl Editable for Filter {
+    const TYPE: DataType = DataType::Bloom;
+
+    fn edit(&mut self, edit: &[u8], _: &Graveyard) -> Option<()> {
+        let (steps, contents) = (fitting(Some(self.header()), edit)?, Arc::make_mut(&mut self.0));
+        steps.into_iter().for_each(|step| contents.apply(step));
+        Some(())
+    }
+
+    fn undo(&self, edit: &[u8]) -> Option<Vec<Vec<u8>>> {
+        let (header, old) = (self.header(), Step::Reshape(self.header().clone()));
+        let inverse = match &fitting(Some(header), edit)?[..] {
+            [Step::Add(item)] => {
+                let (layer, pages) = header.layers.last().zip(self.0.pages.last())?;
+                let mut inverse = encoded([old]);
+                for (at, _) in layer.places(ItemHash::of(item)) {
+                    let offset = header.bytes() - layer.bytes + at as u64;
+                    Step::Write { offset, bytes: &[pages.get(at)] }.put(&mut inverse);
+                }
+                inverse
+            }
+            [Step::Reshape(new), Step::Add(_)] if new.layers.split_last()?.1 == header.layers => {
+                encoded([old])
+            }
+            [Step::Write { offset, bytes }] => {
+                let (layer, at, _) = locate(header, *offset)?;
+                encoded([Step::Write {
+                    offset: *offset,
+                    bytes: &self.0.pages[layer].read(at, bytes.len()),
+                }])
+            }
+            _ => self.to_edit(),
+        };
+        Some(vec![inverse])
+    }
+
+    fn unfold(&self) -> Vec<u8> {
+        self.to_edit()
+    }
+
+    fn unfolded_bytes(&self) -> usize {
+        self.memory_bytes()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.memory_bytes()
     }
 }
 

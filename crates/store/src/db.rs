@@ -557,7 +557,7 @@ impl Db {
     /// Removes everything and returns how many keys there were.
     pub(crate) fn flush(&mut self, env: &mut Environment) -> usize {
         let keys = self.len();
-        let noted = self.indexes.values().map(|index| index.changed().len()).sum();
+        let noted = self.indexes.values().map(|index| index.noted()).sum();
         env.graveyard.discard(std::mem::take(&mut self.indexes), noted);
         let slots = self.slots.take();
         let volatile =

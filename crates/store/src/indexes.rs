@@ -5,6 +5,10 @@
 //! Invariants
 //! - No two definitions of a process have the same serial, so a store that replaces another store never looks unchanged.
 //! - After [`Store::watch`], each change of a key with one of the prefixes is noted until the key is taken.
+//! - A key is noted before the key changes, so each [`View`] can keep the old value.
+
+mod held;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,6 +16,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use wire::effect::{Aspect, Effect, Scope};
 
 use crate::Store;
+pub use held::{Held, held_bytes};
+pub use view::{Lost, View};
 
 static SERIALS: AtomicU64 = AtomicU64::new(1);
 
@@ -25,12 +31,17 @@ pub struct Definition {
     pub serial: u64,
     prefixes: Vec<Vec<u8>>,
     changed: BTreeSet<Box<[u8]>>,
+    views: view::Views,
 }
 
 impl Definition {
-    /// The noted keys.
-    pub fn changed(&self) -> &BTreeSet<Box<[u8]>> {
-        &self.changed
+    /// The number of noted keys.
+    pub fn noted(&self) -> usize {
+        self.changed.len()
+    }
+
+    fn covers(&self, key: &[u8]) -> bool {
+        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 }
 
@@ -60,6 +71,11 @@ impl Store {
         }
     }
 
+    /// The present hashes and documents with the prefixes of an index. A value above `value_bytes_max` is lost when it changes.
+    pub fn view(&mut self, db: u16, name: &[u8], value_bytes_max: usize) -> Option<View> {
+        Some(self.dbs[usize::from(db)].indexes.get_mut(name)?.views.open(value_bytes_max))
+    }
+
     /// Removes one noted key.
     pub fn take_changed(&mut self, db: u16, name: &[u8]) -> Option<Box<[u8]>> {
         self.dbs[usize::from(db)].indexes.get_mut(name)?.changed.pop_first()
@@ -72,8 +88,8 @@ impl Store {
             None => indexes.remove(name),
             Some(bytes) => {
                 let (bytes, serial) = (bytes.into(), SERIALS.fetch_add(1, Ordering::Relaxed));
-                let (prefixes, changed) = Default::default();
-                indexes.insert(name.into(), Definition { bytes, serial, prefixes, changed })
+                let (prefixes, changed, views) = Default::default();
+                indexes.insert(name.into(), Definition { bytes, serial, prefixes, changed, views })
             }
         };
         self.renew_indexes_version();
@@ -102,9 +118,12 @@ pub(crate) fn note(store: &mut Store, db: u16, effect: &Effect<'_>) {
 }
 
 pub(crate) fn note_key(store: &mut Store, db: u16, key: &[u8]) {
-    for index in store.dbs[usize::from(db)].indexes.values_mut() {
-        if index.prefixes.iter().any(|prefix| key.starts_with(prefix)) {
-            index.changed.insert(key.into());
-        }
+    let (db, mut has_views) = (&mut store.dbs[usize::from(db)], false);
+    for index in db.indexes.values_mut().filter(|index| index.covers(key)) {
+        index.changed.insert(key.into());
+        has_views |= index.views.any_is_open();
+    }
+    if has_views && let Some(entry) = db.get(key) {
+        db.indexes.values().filter(|it| it.covers(key)).for_each(|it| it.views.keep(entry));
     }
 }

@@ -14,10 +14,42 @@ use crate::value::Kind;
 /// About the memory of one allocation in a large document.
 const NODE_BYTES: usize = 64;
 
+/// A value of such a type. An enum takes no allocation and no table of methods, so a small document stays small.
 #[derive(Clone, Debug)]
 pub enum Typed {
     Json(Document),
     Bloom(Filter),
+}
+
+/// All that the store asks of a type. An *edit* is the payload of [`Effect::Typed`](wire::effect::Effect::Typed).
+pub(crate) trait Editable: Clone + Send {
+    const TYPE: DataType;
+
+    /// Makes the whole edit, or nothing. Large parts that the edit removes go to the graveyard.
+    fn edit(&mut self, edit: &[u8], graveyard: &Graveyard) -> Option<()>;
+
+    /// The edits that restore this value after `edit`. `None`: the edit does not fit.
+    fn undo(&self, edit: &[u8]) -> Option<Vec<Vec<u8>>>;
+
+    /// The edit that creates this value.
+    fn unfold(&self) -> Vec<u8>;
+
+    /// At least the length of that edit, and not much more.
+    fn unfolded_bytes(&self) -> usize;
+
+    fn heap_bytes(&self) -> usize;
+
+    fn defrag(&mut self, _mover: &mut Mover<'_>) {}
+}
+
+/// Evaluates an expression with the value of whichever type.
+macro_rules! with_value {
+    ($typed:expr, $value:ident => $expression:expr) => {
+        match $typed {
+            Typed::Json($value) => $expression,
+            Typed::Bloom($value) => $expression,
+        }
+    };
 }
 
 impl Typed {
@@ -30,50 +62,29 @@ impl Typed {
         .ok_or(ApplyError::BadEdit)
     }
 
-    /// Makes the whole edit, or nothing.
     pub(crate) fn apply(&mut self, edit: &[u8], graveyard: &Graveyard) -> Result<(), ApplyError> {
-        let mut removed = Vec::new();
-        match self {
-            Typed::Json(document) => document.apply(edit, &mut removed).ok(),
-            Typed::Bloom(filter) => filter.apply(edit),
-        }
-        .ok_or(ApplyError::BadEdit)?;
-        if !removed.is_empty() {
-            let bytes = removed.iter().map(Document::memory_bytes).sum();
-            graveyard.bury(removed, 0, bytes);
-        }
-        Ok(())
+        with_value!(self, value => value.edit(edit, graveyard)).ok_or(ApplyError::BadEdit)
     }
 
-    /// The edits that restore this value after `edit`. `None`: the edit does not fit.
     pub(crate) fn undo(&self, edit: &[u8]) -> Option<Vec<Vec<u8>>> {
-        match self {
-            Typed::Json(document) => json::undo(document, edit),
-            Typed::Bloom(filter) => filter.undo(edit).map(|inverse| vec![inverse]),
-        }
+        with_value!(self, value => value.undo(edit))
     }
 
     /// The edit that creates this value.
     pub fn to_edit(&self) -> Vec<u8> {
-        match self {
-            Typed::Json(document) => Edit::of_whole(Packed::of(document.root()).as_bytes()),
-            Typed::Bloom(filter) => filter.to_edit(),
-        }
+        with_value!(self, value => value.unfold())
     }
 
     /// At least the length of [`Typed::to_edit`], and not much more.
     pub fn edit_bytes(&self) -> usize {
-        match self {
-            Typed::Json(document) => document.root().packed_bytes() + 8,
-            Typed::Bloom(filter) => filter.memory_bytes(),
-        }
+        with_value!(self, value => value.unfolded_bytes())
     }
 
     pub fn data_type(&self) -> DataType {
-        match self {
-            Typed::Json(_) => DataType::Json,
-            Typed::Bloom(_) => DataType::Bloom,
+        fn type_of<T: Editable>(_: &T) -> DataType {
+            T::TYPE
         }
+        with_value!(self, value => type_of(value))
     }
 
     pub fn kind(&self) -> Kind {
@@ -86,22 +97,51 @@ impl Typed {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        match self {
-            Typed::Json(document) => document.memory_bytes(),
-            Typed::Bloom(filter) => filter.memory_bytes(),
-        }
+        with_value!(self, value => value.heap_bytes())
     }
 
     pub(crate) fn free_effort(&self) -> usize {
         self.memory_bytes() / NODE_BYTES
     }
 
-    /// Only a document in one allocation moves.
     pub(crate) fn defrag(&mut self, mover: &mut Mover<'_>) {
-        if let Typed::Json(document) = self
-            && document.as_packed().is_some_and(|bytes| mover.wants_flat(bytes))
-        {
-            document.reallocate();
+        with_value!(self, value => value.defrag(mover));
+    }
+}
+
+impl Editable for Document {
+    const TYPE: DataType = DataType::Json;
+
+    fn edit(&mut self, edit: &[u8], graveyard: &Graveyard) -> Option<()> {
+        let mut removed = Vec::new();
+        self.apply(edit, &mut removed).ok()?;
+        if !removed.is_empty() {
+            let bytes = removed.iter().map(Document::memory_bytes).sum();
+            graveyard.bury(removed, 0, bytes);
+        }
+        Some(())
+    }
+
+    fn undo(&self, edit: &[u8]) -> Option<Vec<Vec<u8>>> {
+        json::undo(self, edit)
+    }
+
+    fn unfold(&self) -> Vec<u8> {
+        Edit::of_whole(Packed::of(self.root()).as_bytes())
+    }
+
+    fn unfolded_bytes(&self) -> usize {
+        self.root().packed_bytes() + 8
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.memory_bytes()
+    }
+
+    /// Only a document in one allocation moves.
+    fn defrag(&mut self, mover: &mut Mover<'_>) {
+        if self.as_packed().is_some_and(|bytes| mover.wants_flat(bytes)) {
+            self.reallocate();
         }
     }
 }

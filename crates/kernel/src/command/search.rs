@@ -1,18 +1,19 @@
-//! The commands of search, and what these commands share: rights, and waiting for an index.
+//! The commands of search, and what these commands share: rights, and the steps of a wait.
 
 mod define;
 mod query;
 
 use std::time::Duration;
 
+use base::Awake;
 use catalog::KeyFlag;
-use catalog::routing::SearchRound;
-use search::{Kind, Schema, Status};
+use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
+use search::{IsOver, Kind, Schema, Status};
 use wire::resp::reply::ErrorReply;
 
 use super::{Args, Binding, BlockOn, CmdResult, Handler, NodeContext, Stop, TimeoutReply};
 use crate::clock::awake_clock;
-use crate::searches::{SLICE, Wait};
+use crate::searches::{SLICE, Stage, Task, Wait};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("ft._list", Handler::Node(define::list)),
@@ -83,21 +84,27 @@ fn check_rights(
     if schema.prefixes.iter().all(is_allowed) { Ok(()) } else { Err(denied.into()) }
 }
 
-/// The state of the running command: the state with which it was parked, or a new state.
-fn begin_wait(cx: &mut NodeContext<'_>, timeout_ms: Option<u64>) -> Wait {
-    cx.node.searches.resumed.take().unwrap_or_else(|| {
+/// The state of the running command: the state with which it was parked, or a new state. `index`: the serial.
+fn begin_wait(cx: &mut NodeContext<'_>, index: u64, timeout_ms: Option<u64>) -> Wait {
+    let mut wait = cx.node.searches.resumed.take().unwrap_or_else(|| {
         let timeout = Duration::from_millis(
             timeout_ms.unwrap_or(cx.node.env.config.settings().search_timeout_ms),
         );
+        let now = awake_clock();
         Wait {
             client: cx.command.session.id,
-            until: awake_clock().plus(timeout),
-            index: 0,
-            attempts: 0,
-            grouping: None,
-            running: None,
+            until: now.plus(timeout),
+            parked_at: now,
+            index,
+            is_repeated: false,
+            stage: Stage::Begin,
+            graveyard: cx.command.keys.store().graveyard().clone(),
         }
-    })
+    });
+    if std::mem::replace(&mut wait.index, index) != index {
+        wait.restart();
+    }
+    wait
 }
 
 fn may_park(cx: &NodeContext<'_>) -> bool {
@@ -105,9 +112,51 @@ fn may_park(cx: &NodeContext<'_>) -> bool {
     !(session.runs_transaction || session.is_master || keys.is_for_script || keys.is_tentative())
 }
 
-fn park(cx: &mut NodeContext<'_>, wait: Wait) -> Stop {
+fn park(cx: &mut NodeContext<'_>, mut wait: Wait) -> Stop {
+    wait.parked_at = awake_clock();
     cx.node.searches.waits.insert(cx.command.session.token, wait);
     Stop::Block(BlockOn::without_keys(None, TimeoutReply::NullArray))
+}
+
+/// Hands a step to a thread.
+fn hand_over(
+    cx: &mut NodeContext<'_>,
+    step: impl FnOnce(IsOver<'_>) -> Result<Stage, ErrorReply> + Send + 'static,
+) -> Result<Task<Result<Stage, ErrorReply>>, ErrorReply> {
+    let task = cx.node.searches.threads.start(cx.node.front.net.wake_handle(), step);
+    task.map_err(|why| format!("ERR a thread of search cannot start: {why}").into())
+}
+
+/// The stage after a step in a thread. `None`: the command must be parked.
+fn collect(task: &Task<Result<Stage, ErrorReply>>, until: Awake) -> Result<Option<Stage>, Stop> {
+    match task.take() {
+        None if awake_clock() >= until => Err(search::TIMEOUT.into()),
+        result => Ok(result.transpose()?),
+    }
+}
+
+/// Appends a reply that is in the client's protocol already.
+fn send(cx: &mut NodeContext<'_>, reply: Vec<u8>) {
+    let out = cx.command.reply.buffer();
+    if out.is_empty() && out.capacity() < reply.len() {
+        *out = reply;
+    } else {
+        out.extend_from_slice(&reply);
+        cx.command.keys.store().graveyard().discard_vec(reply);
+    }
+}
+
+/// The checksum of the key groups, unless they have changed in a transaction that is still open.
+/// Such a transaction may have taken keys out of one shard, and not yet put these keys into another shard.
+fn steady_grouping(cx: &mut NodeContext<'_>) -> Result<u64, ErrorReply> {
+    let (keys, settled) = (&*cx.command.keys, &mut cx.node.searches.settled_grouping);
+    let grouping = keys.grouping();
+    let checksum =
+        if grouping.is_empty() { 0 } else { wire::rdb::crc64(grouping.to_string().as_bytes()) };
+    if !keys.transactions.table.is_all_locked() {
+        *settled = checksum;
+    }
+    if checksum == *settled { Ok(checksum) } else { Err(PARTS_DO_NOT_FIT) }
 }
 
 /// Gives an index one slice.

@@ -57,6 +57,12 @@ const SECTIONS: &[Section] = &[
             out.field("module", format_args!("name={name},ver={MODULE_VERSION},{rest}"));
         }
     }),
+    ("Search", |out, cx| {
+        let [indexes, documents, failures] = cx.node.searches.indexes.totals();
+        out.field("search_number_of_indexes", indexes);
+        out.field("search_total_num_docs_in_indexes", documents);
+        out.field("search_errors_indexing_failures", failures);
+    }),
     ("Commandstats", |out, cx| commandstats(out, &cx.node.env.counters)),
     ("Errorstats", |out, cx| errorstats(out, &cx.node.env.counters)),
     ("Latencystats", |out, cx| {
@@ -71,8 +77,8 @@ const SECTIONS: &[Section] = &[
 ];
 
 /// The sections that `INFO` alone leaves out. Older tools take a line of Keysizes, `db0_...`, for a database.
-const ON_REQUEST: [&str; 5] =
-    ["Threads", "Commandstats", "Latencystats", "Scripting Engines", "Keysizes"];
+const ON_REQUEST: [&str; 6] =
+    ["Threads", "Search", "Commandstats", "Latencystats", "Scripting Engines", "Keysizes"];
 
 /// The sections that the names stand for (`default`, `all`, `everything` and sections, in any case); unknown
 /// names stand for none.

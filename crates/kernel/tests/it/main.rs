@@ -42,6 +42,7 @@ mod returning;
 mod save;
 mod script;
 mod scrub;
+mod search;
 mod secure;
 mod server;
 mod settings;

@@ -5,7 +5,8 @@
 //!   DD      all shards: keys? --keys--> UNLINK, in portions --> all shards: FT.DROPINDEX
 //! ```
 //!
-//! Invariant: the first answers cover each slot exactly once, or the command ends with [`PARTS_DO_NOT_FIT`] and has changed nothing.
+//! Invariant: the first answers cover each slot exactly once, and agree about the key groups.
+//! Otherwise the command ends with [`PARTS_DO_NOT_FIT`], and has changed nothing.
 
 use base::{Slot, SlotSet};
 use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
@@ -112,12 +113,16 @@ impl Search {
         }))
     }
 
-    /// Each reply has the slots of a shard, and then its keys.
+    /// Each reply has the slots of a shard, the checksum of its key groups, and then its keys.
     fn unlink(self, replies: &[&Vec<u8>]) -> Result<Round, ErrorReply> {
         let (mut covered, mut count, mut parts) = (SlotSet::default(), 0, Vec::new());
+        let mut first_grouping = None;
         for (shard, reply) in self.shards.iter().zip(replies) {
             let texts = Raw(reply).texts()?;
-            let (slots, keys) = texts.split_first().ok_or(UNEXPECTED)?;
+            let [slots, grouping, keys @ ..] = &texts[..] else { return Err(UNEXPECTED) };
+            if *first_grouping.get_or_insert(*grouping) != *grouping {
+                return Err(PARTS_DO_NOT_FIT);
+            }
             let slots: SlotSet =
                 str::from_utf8(slots).ok().and_then(|it| it.parse().ok()).ok_or(UNEXPECTED)?;
             covered.toggle(&slots);

@@ -1,6 +1,9 @@
 //! The functions in expressions. Source of their names and meanings: the page "Aggregations" of Redis' manual.
 
+use std::fmt::Write as _;
 use std::ops::RangeInclusive;
+
+use chrono::{DateTime, Datelike as _, NaiveDate, NaiveDateTime, NaiveTime, Utc};
 
 use super::expression::{is_true, number_of};
 use crate::index::geo_distance;
@@ -10,7 +13,8 @@ use crate::{Result, error, text};
 
 /// Of the arguments of one call.
 const ARGUMENT_BYTES_MAX: usize = 16 << 20;
-const DAY_SECONDS: f64 = 86_400.0;
+const DAY_SECONDS: i64 = 86_400;
+const TIME_FORMAT_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
 pub(super) struct Function {
@@ -28,7 +32,7 @@ const fn function(
     Function { name, arguments: least..=most, call }
 }
 
-static FUNCTIONS: [Function; 29] = [
+static FUNCTIONS: [Function; 31] = [
     function("abs", 1, 1, |it| math(it, f64::abs)),
     function("ceil", 1, 1, |it| math(it, f64::ceil)),
     function("exp", 1, 1, |it| math(it, f64::exp)),
@@ -51,18 +55,19 @@ static FUNCTIONS: [Function; 29] = [
     function("format", 1, usize::MAX, format),
     function("split", 1, 3, split),
     function("geodistance", 2, 4, geodistance),
-    function("minute", 1, 1, |it| time(it, |at| (at / 60.0).floor() * 60.0)),
-    function("hour", 1, 1, |it| time(it, |at| (at / 3600.0).floor() * 3600.0)),
-    function("day", 1, 1, |it| time(it, |at| (at / DAY_SECONDS).floor() * DAY_SECONDS)),
+    function("minute", 1, 1, |it| time(it, |at| at.timestamp() / 60 * 60)),
+    function("hour", 1, 1, |it| time(it, |at| at.timestamp() / 3600 * 3600)),
+    function("day", 1, 1, |it| time(it, |at| at.timestamp() / DAY_SECONDS * DAY_SECONDS)),
     function("month", 1, 1, |it| {
-        time(it, |at| ((at / DAY_SECONDS).floor() - Date::of(at).day + 1.0) * DAY_SECONDS)
+        time(it, |at| (at.timestamp() / DAY_SECONDS - i64::from(at.day0())) * DAY_SECONDS)
     }),
-    // The first day of 1970 was a Thursday.
-    function("dayofweek", 1, 1, |it| time(it, |at| ((at / DAY_SECONDS).floor() + 4.0) % 7.0)),
-    function("dayofmonth", 1, 1, |it| time(it, |at| Date::of(at).day)),
-    function("dayofyear", 1, 1, |it| time(it, |at| Date::of(at).day_of_year)),
-    function("monthofyear", 1, 1, |it| time(it, |at| Date::of(at).month)),
-    function("year", 1, 1, |it| time(it, |at| Date::of(at).year)),
+    function("dayofweek", 1, 1, |it| time(it, |at| at.weekday().num_days_from_sunday().into())),
+    function("dayofmonth", 1, 1, |it| time(it, |at| at.day().into())),
+    function("dayofyear", 1, 1, |it| time(it, |at| at.ordinal0().into())),
+    function("monthofyear", 1, 1, |it| time(it, |at| at.month0().into())),
+    function("year", 1, 1, |it| time(it, |at| at.year().into())),
+    function("timefmt", 1, 2, format_time),
+    function("parsetime", 2, 2, parse_time),
 ];
 
 pub(super) fn find(name: &[u8]) -> Option<&'static Function> {
@@ -83,10 +88,43 @@ fn math(arguments: &[Value], calculate: fn(f64) -> f64) -> Result<Value> {
     Ok(Value::Number(arguments[0].as_number().map_or(f64::NAN, calculate)))
 }
 
-/// Null for a time before 1970, or after the year 9999.
-fn time(arguments: &[Value], calculate: fn(f64) -> f64) -> Result<Value> {
-    let seconds = arguments[0].as_number().filter(|at| (0.0..253_402_300_800.0).contains(at));
-    Ok(seconds.map_or(Value::Null, |at| Value::Number(calculate(at))))
+/// `None` for a time before 1970, or after the year 9999.
+fn time_of(value: &Value) -> Option<DateTime<Utc>> {
+    let seconds = value.as_number().filter(|at| (0.0..253_402_300_800.0).contains(at))?;
+    DateTime::from_timestamp(seconds as i64, 0)
+}
+
+fn time(arguments: &[Value], calculate: fn(DateTime<Utc>) -> i64) -> Result<Value> {
+    Ok(time_of(&arguments[0]).map_or(Value::Null, |at| Value::Number(calculate(at) as f64)))
+}
+
+/// A format of strftime.
+fn time_format(value: &Value) -> Result<Option<&str>> {
+    let format = Some(text_of(value)?).filter(|format| format.len() <= TIME_FORMAT_BYTES_MAX);
+    Ok(format.and_then(|format| str::from_utf8(format).ok()))
+}
+
+/// Null for a wrong time or format.
+fn format_time(arguments: &[Value]) -> Result<Value> {
+    let (format, mut text) =
+        (arguments.get(1).map_or(Ok(Some("%FT%TZ")), time_format)?, String::new());
+    let written =
+        time_of(&arguments[0]).zip(format).map(|(at, it)| write!(text, "{}", at.format(it)));
+    Ok(if written == Some(Ok(())) { Value::Text(text.into_bytes()) } else { Value::Null })
+}
+
+/// Null if the text does not fit the format. A date alone means midnight in UTC.
+fn parse_time(arguments: &[Value]) -> Result<Value> {
+    let parse = |(text, format)| {
+        let midnight =
+            |_| NaiveDate::parse_from_str(text, format).map(|it| it.and_time(NaiveTime::MIN));
+        NaiveDateTime::parse_from_str(text, format).or_else(midnight).ok()
+    };
+    let at = str::from_utf8(text_of(&arguments[0])?)
+        .ok()
+        .zip(time_format(&arguments[1])?)
+        .and_then(parse);
+    Ok(at.map_or(Value::Null, |at| Value::Number(at.and_utc().timestamp() as f64)))
 }
 
 fn text_of(value: &Value) -> Result<&[u8]> {
@@ -181,33 +219,4 @@ fn geodistance(mut arguments: &[Value]) -> Result<Value> {
     };
     let meters = point().zip(point()).map_or(f64::NAN, |(one, other)| geo_distance(one, other));
     Ok(Value::Number((meters * 100.0).round() / 100.0))
-}
-
-/// A day in UTC. `month` and `day_of_year` count from 0.
-struct Date {
-    year: f64,
-    month: f64,
-    day: f64,
-    day_of_year: f64,
-}
-
-impl Date {
-    fn of(seconds: f64) -> Date {
-        let days = (seconds / DAY_SECONDS) as i64;
-        let leap_days = |year: i64| year / 4 - year / 100 + year / 400;
-        let start = |year: i64| 365 * (year - 1970) + leap_days(year - 1) - leap_days(1969);
-        let year = (1970 + days / 366..).find(|year| start(year + 1) > days).unwrap_or(1970);
-        let lengths =
-            [31, start(year + 1) - start(year) - 337, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-        let (mut day, mut month) = (days - start(year), 0);
-        while day >= lengths[month] {
-            (day, month) = (day - lengths[month], month + 1);
-        }
-        Date {
-            year: year as f64,
-            month: month as f64,
-            day: (day + 1) as f64,
-            day_of_year: (days - start(year)) as f64,
-        }
-    }
 }

@@ -58,8 +58,11 @@ enum Step<'a> {
 pub struct Rows {
     /// Before the last LIMIT.
     pub(crate) total: u64,
+    /// For a cursor, the next row is the last row.
     pub(crate) rows: Temporary<Fields>,
     pub(crate) cursor: Option<CursorOptions>,
+    /// Of the rows. Counted only for a cursor.
+    pub(crate) bytes: usize,
 }
 
 /// Bounds the time of the steps, and the bytes that the steps add.
@@ -274,7 +277,7 @@ impl<'a> Pipeline<'a> {
                 Step::Limit(range) => keep(&mut rows, range.clone()),
             }
         }
-        Ok(Rows { total, rows, cursor: self.cursor })
+        Ok(Rows { total, rows, cursor: self.cursor, bytes: 0 })
     }
 }
 

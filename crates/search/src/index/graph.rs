@@ -58,7 +58,7 @@ struct Walk<'w> {
     level: usize,
     /// The number of nodes to find.
     effort: usize,
-    /// Other nodes are passed, but not found.
+    /// The walk also crosses nodes outside of this set, but does not return those nodes.
     filter: Option<&'w RoaringBitmap>,
 }
 
@@ -122,7 +122,7 @@ impl Graph {
         let mut chosen = Vec::new();
         if let Some(entry) = self.entry {
             let (mut budget, mut nearest) =
-                (Budget::new(&|| false), vec![space.neighbour(from, entry)]);
+                (Budget::new(false, &|| false), vec![space.neighbour(from, entry)]);
             for level in (0..self.levels(entry)).rev() {
                 let effort =
                     if level < levels { self.spec.ef_construction.max(self.spec.m) } else { 1 };
@@ -229,7 +229,8 @@ impl Graph {
             );
             fresh.iter().for_each(|id| vector::prefetch(space.get(*id)));
             budget.spend(2 * space.units() * (1 + fresh.len()))?;
-            for node in fresh.iter().map(|id| space.neighbour(from, *id)) {
+            for (at, id) in fresh.iter().enumerate() {
+                let node = space.neighbour_before(from, *id, fresh.get(at + 1).copied());
                 if !is_far(&found, node) {
                     open.push(Reverse(node));
                     found.extend(passes(node.id).then_some(node));

@@ -30,13 +30,13 @@ pub use budget::Halt;
 use numbers::Numbers;
 pub(crate) use numbers::distance as geo_distance;
 pub use scores::Counts;
+pub use select::Selection;
 pub(crate) use select::{Hit, Order};
-pub use select::{Selected, Selection};
 use terms::Terms;
 use vectors::Vectors;
 
 type Id = u32;
-pub(crate) type Key = Arc<[u8]>;
+pub type Key = Arc<[u8]>;
 
 #[derive(Debug)]
 pub struct Index {
@@ -54,6 +54,8 @@ pub struct Index {
     deadlines: BTreeSet<(UnixMs, Id)>,
     /// The keys that stay out, each with its slot and the reason.
     failures: BTreeMap<Key, (Slot, String)>,
+    /// The failures in served slots.
+    visible_failures: u64,
     key_bytes: usize,
 }
 
@@ -103,6 +105,7 @@ impl Index {
             served: None,
             deadlines: BTreeSet::new(),
             failures: BTreeMap::new(),
+            visible_failures: 0,
             key_bytes: 0,
         }
     }
@@ -115,7 +118,9 @@ impl Index {
         record: Option<(Record<'_>, Option<UnixMs>)>,
     ) {
         let schema = Arc::clone(&self.schema);
-        self.failures.remove(key);
+        if let Some((slot, _)) = self.failures.remove(key) {
+            self.visible_failures -= u64::from(self.serves(slot));
+        }
         let Some((record, deadline)) = record else { return self.remove(key) };
         let contents = match schema
             .fields
@@ -126,6 +131,7 @@ impl Index {
             Ok(contents) => contents,
             Err(reason) => {
                 self.failures.insert(key.into(), (slot, reason));
+                self.visible_failures += u64::from(self.serves(slot));
                 return self.remove(key);
             }
         };
@@ -191,17 +197,13 @@ impl Index {
         let words = shown().map(|(_, document)| u64::from(document.words)).sum();
         let ids = RoaringBitmap::from_sorted_iter(shown().map(|(id, _)| id as Id));
         (self.visible, self.visible_words) = (ids.expect("the ids ascend"), words);
+        self.visible_failures = self.failures().count() as u64;
     }
 
     /// A key that has expired by `now`, or one of whose fields has.
     pub(crate) fn due_key(&self, now: UnixMs) -> Option<Key> {
         let (_, id) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
         Some(self.documents[*id as usize].key.clone())
-    }
-
-    pub(crate) fn is_due(&self, key: &[u8], now: UnixMs) -> bool {
-        let deadline = || self.ids.get(key).and_then(|id| self.documents[*id as usize].deadline);
-        self.due_key(now).is_some() && deadline().is_some_and(|at| at <= now)
     }
 
     /// The vectors that are in no graph yet. A search scans these vectors.
@@ -227,8 +229,8 @@ impl Index {
     }
 
     /// The keys of the documents in served slots.
-    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.visible.iter().map(|id| &*self.documents[id as usize].key)
+    pub fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.visible.iter().map(|id| &self.documents[id as usize].key)
     }
 
     pub(crate) fn failures(&self) -> impl Iterator<Item = (&[u8], &str)> {
@@ -236,9 +238,8 @@ impl Index {
         served.map(|(key, (_, reason))| (&**key, reason.as_str()))
     }
 
-    /// The distinct values of a tag field in served slots.
-    pub(crate) fn tags(&self, field: usize) -> impl Iterator<Item = &[u8]> {
-        self.terms(field).all_among(&self.visible)
+    pub(crate) fn failure_count(&self) -> u64 {
+        self.visible_failures
     }
 
     /// About the memory of everything but the vectors, and of the vectors with their graphs.

@@ -1,9 +1,7 @@
 //! Chooses the hits of a query from an index alone, so that another thread can do this work.
 
 use std::cmp::Ordering;
-use std::sync::Arc;
 
-use base::SlotSet;
 use roaring::RoaringBitmap;
 
 use super::budget::{Budget, Halt};
@@ -27,6 +25,8 @@ pub struct Selection {
     pub counts: Option<Counts>,
     /// Only the counts are asked for.
     pub only_counts: bool,
+    /// FT.TAGVALS: the hits are the tags of this field, and no documents.
+    pub(crate) tags_of: Option<usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,8 +45,7 @@ pub(crate) enum Order {
 }
 
 #[derive(Debug, Default)]
-pub struct Selected {
-    pub(crate) served: Option<Arc<SlotSet>>,
+pub(crate) struct Selected {
     pub(crate) total: u64,
     pub(crate) hits: Vec<Hit>,
     /// Only if nothing else was asked for.
@@ -73,19 +72,6 @@ impl Selection {
     pub fn needs_counts(&self) -> bool {
         self.has_scores
     }
-
-    /// Whether the values of all matches are read from the store, which then takes longer than the selection.
-    pub fn reads_all_matches(&self) -> bool {
-        !self.only_counts
-            && self.query.probe.is_none()
-            && (self.wanted.is_none() || self.order == Order::Unknown)
-    }
-}
-
-impl Selected {
-    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.hits.iter().map(|hit| &*hit.key)
-    }
 }
 
 /// A missing value comes last in both directions.
@@ -102,11 +88,18 @@ fn directed<T>(
 }
 
 impl Index {
-    pub fn select(&self, selection: &Selection, is_over: IsOver<'_>) -> Result<Selected, Halt> {
-        let (budget, filter) = (&mut Budget::new(is_over), &selection.query.filter);
-        let mut selected = Selected { served: self.served.clone(), ..Selected::default() };
+    pub(crate) fn select(
+        &self,
+        selection: &Selection,
+        is_trial: bool,
+        is_over: IsOver<'_>,
+    ) -> Result<Selected, Halt> {
+        let (budget, filter) = (&mut Budget::new(is_trial, is_over), &selection.query.filter);
+        let mut selected = Selected::default();
         if selection.only_counts {
             return Ok(Selected { counts: Some(self.counts(filter, budget)?), ..selected });
+        } else if let Some(field) = selection.tags_of {
+            return Ok(Selected { hits: self.tags(field, budget)?, ..selected });
         }
         let named = selection.keys.as_ref().map(|keys| {
             RoaringBitmap::from_iter(keys.iter().filter_map(|key| self.ids.get(&key[..])))
@@ -124,6 +117,7 @@ impl Index {
             );
             return Err(Halt::Refused(error(text)));
         }
+        budget.spend(32 * candidates.len())?;
         let hit = |Candidate { id, score, distance }| {
             let sort_key = match selection.order {
                 Order::Column { field, .. } => self.sort_key(field, id),
@@ -132,6 +126,20 @@ impl Index {
             Hit { key: self.key(id).clone(), score, distance, sort_key }
         };
         Ok(Selected { hits: candidates.into_iter().map(hit).collect(), ..selected })
+    }
+
+    /// The distinct values of a tag field in served slots.
+    fn tags(&self, field: usize, budget: &mut Budget<'_>) -> Result<Vec<Hit>, Halt> {
+        let mut hits = Vec::new();
+        for tag in self.terms(field).all_among(&self.visible) {
+            if hits.len() == ROWS_MAX {
+                let text = format_args!("the field has more than {ROWS_MAX} tags at a shard");
+                return Err(Halt::Refused(error(text)));
+            }
+            budget.spend(64)?;
+            hits.push(Hit { key: tag.into(), score: 0.0, distance: None, sort_key: Value::Null });
+        }
+        Ok(hits)
     }
 
     fn key(&self, id: Id) -> &Key {

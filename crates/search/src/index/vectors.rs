@@ -105,9 +105,16 @@ impl Space {
     /// The document must have a vector.
     #[inline]
     pub(super) fn neighbour(&self, from: &[f32], id: Id) -> Neighbour {
+        self.neighbour_before(from, id, None)
+    }
+
+    /// Also loads the vector of `next`, whose distance is needed next.
+    #[inline]
+    pub(super) fn neighbour_before(&self, from: &[f32], id: Id, next: Option<Id>) -> Neighbour {
+        let (own, next) = (self.get(id), next.map_or(&[][..], |next| self.get(next)));
         let distance = match self.spec.metric {
-            Metric::L2 => vector::squared_distance(from, self.get(id)),
-            Metric::InnerProduct | Metric::Cosine => 1.0 - vector::dot(from, self.get(id)),
+            Metric::L2 => vector::squared_distance(from, own, next),
+            Metric::InnerProduct | Metric::Cosine => 1.0 - vector::dot(from, own, next),
         };
         Neighbour { distance, id }
     }
@@ -167,9 +174,9 @@ impl Vectors {
         budget: &mut Budget<'_>,
     ) -> Result<RoaringBitmap, Halt> {
         let is_near = |id| f64::from(self.space.neighbour(from, id).distance) <= radius;
-        super::matching::keep(&(within & &self.present), budget, |id| {
-            (is_near(id), self.space.units())
-        })
+        let matches = within & &self.present;
+        budget.expect(matches.len().saturating_mul(self.space.units() as u64))?;
+        super::matching::keep(&matches, budget, |id| (is_near(id), self.space.units()))
     }
 
     /// The nearest documents among `within`, in no order. The result has `count` documents if as many match, and more if the
@@ -187,9 +194,9 @@ impl Vectors {
             let unlinked = &matches & &self.unlinked;
             let linked = matches.len() - unlinked.len();
             // A narrower filter makes the walk through the graph longer, and the scan shorter.
-            if linked.saturating_mul(linked)
-                > (READS_PER_EFFORT * effort as u64).saturating_mul(all)
-            {
+            let reads = (READS_PER_EFFORT * effort as u64).saturating_mul(all) / linked.max(1);
+            if linked > reads {
+                budget.expect(reads.saturating_mul(self.space.units() as u64))?;
                 let filter = (matches.len() < all).then_some(&matches);
                 let found = graph.search(&self.space, from, effort, filter, budget)?;
                 if found.len() >= wanted.count {
@@ -223,11 +230,11 @@ impl Vectors {
             }
         };
         known.into_iter().for_each(&mut offer);
-        let mut ahead = ids.iter().skip(2);
+        budget.expect(ids.len().saturating_mul(self.space.units() as u64))?;
+        let mut ahead = ids.iter().skip(1);
         for id in ids {
-            ahead.next().into_iter().for_each(|later| vector::prefetch(self.space.get(later)));
             budget.spend(self.space.units())?;
-            offer(self.space.neighbour(from, id));
+            offer(self.space.neighbour_before(from, id, ahead.next()));
         }
         ties.extend(best);
         Ok(ties)

@@ -12,7 +12,7 @@ pub(crate) use parse::{Context, parse};
 pub(crate) struct Query {
     pub(crate) filter: Node,
     pub(crate) nearest: Option<Nearest>,
-    /// The vector whose distance each hit has.
+    /// The vector of KNN or VECTOR_RANGE. Each hit gets its distance from this vector.
     pub(crate) probe: Option<Probe>,
 }
 

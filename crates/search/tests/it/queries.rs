@@ -152,3 +152,36 @@ fn deep_and_malformed_queries_are_refused() {
         assert!(shards.ask(Kind::Search, query, "DIALECT 2", &[]).is_err(), "{query:.20}");
     }
 }
+
+#[test]
+fn a_query_in_slices_has_the_values_of_its_first_moment() {
+    const DOCUMENTS: usize = 500;
+    let (rng, mut shards) = (&mut Rng::new(7), Shards::new(1, SCHEMA));
+    for at in 0..DOCUMENTS {
+        write(rng, &format!("doc:{at}"), std::slice::from_mut(&mut shards));
+    }
+    let mut slices = 0;
+    let mut disturb = |shards: &mut Shards| {
+        slices += 1;
+        for _ in 0..20 {
+            shards.put(&format!("doc:{}", rng.index(DOCUMENTS)), &[]);
+            let key = format!("doc:{}", rng.index(DOCUMENTS));
+            write(rng, &key, std::slice::from_mut(shards));
+        }
+    };
+    for (kind, options) in [
+        (Kind::Search, "LIMIT 0 1000"),
+        (Kind::Search, "SORTBY tags DESC LIMIT 10 100"),
+        (Kind::Aggregate, "GROUPBY 1 @tags REDUCE SUM 1 @price"),
+    ] {
+        let (before, command) =
+            (shards.ask(kind, "*", options, &[]).unwrap(), format!("* {options}"));
+        assert_eq!(
+            shards.ask_in_slices((kind, &command), 1 << 20, &mut disturb),
+            Some(before.clone())
+        );
+        assert_ne!(shards.ask(kind, "*", options, &[]).unwrap(), before);
+        assert_eq!(shards.ask_in_slices((kind, &command), 0, &mut disturb), None);
+    }
+    assert!(slices > 15, "{slices}");
+}

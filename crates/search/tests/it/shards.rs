@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use base::{Slot, SlotSet, UnixMs};
-use search::{Definition, Index, Indexes, Kind, Part, Request, Shard, resolve};
+use search::{
+    Definition, Index, Indexes, Kind, Part, Progress, Reader, Request, Selection, Shard, resolve,
+};
 use store::{Graveyard, Rng, Store};
 use wire::effect::Effect;
 use wire::resp::reply::{Protocol, ReplyWriter};
@@ -29,6 +31,14 @@ impl Member {
             self.indexes.work(shard, &|| false);
         }
         self.indexes.prepare(shard, (0, NAME), &|| false).unwrap().index
+    }
+
+    fn select(&mut self, request: &Request<'_>, selection: Selection) -> Reader {
+        let index = self.index();
+        let resolved = resolve(self.store.db(0), NAME).unwrap();
+        let mut reader = Reader::new((request, selection), (&resolved, &index), (0, NOW)).unwrap();
+        reader.select(&index, false, &|| false).unwrap();
+        reader
     }
 }
 
@@ -62,34 +72,48 @@ impl Shards {
     }
 
     pub(crate) fn parts(&mut self, request: &Request<'_>) -> Result<Vec<Part>, String> {
-        let indexes = Vec::from_iter(self.0.iter_mut().map(Member::index));
-        let (_, schema) = self
-            .0
-            .first_mut()
-            .map(|it| it.indexes.schema(&mut it.store, 0, NAME))
-            .unwrap()
-            .unwrap();
-        let mut selection = request.selection(&schema).map_err(|error| format!("{error:?}"))?;
-        if indexes.len() > 1 && selection.needs_counts() {
-            selection.only_counts = true;
-            let counts =
-                |index: &Arc<Index>| Part::of_counts(&index.select(&selection, &|| false).unwrap());
-            selection.counts =
-                Some(Part::counts(&Vec::from_iter(indexes.iter().filter_map(counts))));
-            selection.only_counts = false;
-        }
-        let part = |(member, index): (&Member, &Arc<Index>)| {
-            let (db, selected) = (member.store.db(0), index.select(&selection, &|| false).unwrap());
-            let resolved = resolve(db, NAME).unwrap();
-            let part = Part::of_hits(
-                (request, &selection, selected),
-                (&resolved, index),
-                (db, NOW),
-                &|| false,
-            );
-            Part::decode(&part.unwrap().encode()).unwrap()
+        let plan = |member: &mut Member| {
+            request.selection(&member.index().schema).map_err(|error| format!("{error:?}"))
         };
-        Ok(self.0.iter().zip(&indexes).map(part).collect())
+        let mut counts = Vec::new();
+        if self.0.len() > 1 && plan(&mut self.0[0])?.needs_counts() {
+            for member in &mut self.0 {
+                let mut selection = plan(member)?;
+                selection.only_counts = true;
+                counts.push(member.select(request, selection).into_part());
+            }
+        }
+        let part = |member: &mut Member| {
+            let mut selection = plan(member)?;
+            selection.counts = (!counts.is_empty()).then(|| Part::counts(&counts));
+            let mut reader = member.select(request, selection);
+            assert_eq!(reader.read(member.store.db(0), &|| false), Ok(Progress::Done));
+            Ok(Part::decode(&reader.into_part().encode()).unwrap())
+        };
+        self.0.iter_mut().map(part).collect()
+    }
+
+    /// Like [`Shards::ask`] for one shard, with writes between the slices. `None`: the view has lost a hit.
+    pub(crate) fn ask_in_slices(
+        &mut self,
+        (kind, command): (Kind, &str),
+        kept_bytes_max: usize,
+        mut write: impl FnMut(&mut Shards),
+    ) -> Option<Vec<String>> {
+        let words = Vec::from_iter([NAME].into_iter().chain(command.split(' ').map(str::as_bytes)));
+        let (request, member) = (&Request::parse(kind, &words).unwrap(), &mut self.0[0]);
+        let selection = request.selection(&member.index().schema).unwrap();
+        let mut reader = member.select(request, selection);
+        reader.view = member.store.view(0, NAME, kept_bytes_max);
+        loop {
+            write(self);
+            self.settle();
+            match reader.read(self.0[0].store.db(0), &|| true).unwrap() {
+                Progress::Unfinished => {}
+                Progress::Outdated => return None,
+                Progress::Done => return Some(self.finish(request, vec![reader.into_part()])),
+            }
+        }
     }
 
     /// The words of the reply in RESP2, depth first. `options` are split at spaces.
@@ -112,7 +136,7 @@ impl Shards {
         let (Member { store, indexes, .. }, mut out) = (&mut self.0[0], Vec::new());
         let (_, schema) = indexes.schema(store, 0, NAME).unwrap();
         let (index, reply) = (
-            (&resolve(store.db(0), NAME).unwrap(), &*schema),
+            (NAME, resolve(store.db(0), NAME).unwrap().checksum(), &*schema),
             &mut ReplyWriter::new(&mut out, Protocol::Resp2),
         );
         search::finish(request, index, parts, (store.graveyard(), &|| false), reply).unwrap();

@@ -162,10 +162,15 @@ pub(super) fn histogram(rows: &[Row]) -> [u32; 64] {
 }
 
 #[target_feature(enable = "avx2")]
-pub(super) fn sum_terms(a: &[f32], b: &[f32], is_squared: bool) -> f32 {
+pub(super) fn sum_terms(a: &[f32], b: &[f32], next: &[f32], is_squared: bool) -> f32 {
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     let mut sums = [_mm256_setzero_ps(); 4];
+    let mut ahead = next.as_chunks::<LANES>().0.iter();
     for (a, b) in a.iter().zip(b) {
+        if let Some(lines) = ahead.next() {
+            _mm_prefetch::<_MM_HINT_T0>(lines.as_ptr().cast());
+            _mm_prefetch::<_MM_HINT_T0>(lines[LANES / 2..].as_ptr().cast());
+        }
         // SAFETY: 32 floats and four vectors have the same size, and allow any bits.
         let [a, b] =
             unsafe { std::mem::transmute::<[[f32; LANES]; 2], [[__m256; 4]; 2]>([*a, *b]) };
@@ -177,15 +182,12 @@ pub(super) fn sum_terms(a: &[f32], b: &[f32], is_squared: bool) -> f32 {
         sums = [added(0), added(1), added(2), added(3)];
     }
     let folded = _mm256_add_ps(_mm256_add_ps(sums[0], sums[1]), _mm256_add_ps(sums[2], sums[3]));
-    // SAFETY: as above, for one vector.
+    // SAFETY: `__m256` and eight floats have the same size, and any bits are valid floats.
     let folded = unsafe { std::mem::transmute::<__m256, [f32; 8]>(folded) };
     portable::finish_sum(folded, a_rest, b_rest, is_squared)
 }
 
 #[target_feature(enable = "avx2")]
 pub(super) fn prefetch(vector: &[f32]) {
-    // The processor continues by itself after these four lines of its cache.
-    for line in vector.chunks(16).take(4) {
-        _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast());
-    }
+    _mm_prefetch::<_MM_HINT_T0>(vector.as_ptr().cast());
 }

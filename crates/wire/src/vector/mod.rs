@@ -41,15 +41,16 @@ pub fn combine(target: &mut [u8], source: &[u8], of: impl Fn(u8, u8) -> u8) {
 }
 
 /// The dot product of two vectors of equal length. All processors round it in the same way.
+/// Meanwhile, the processor loads `next` into its cache.
 #[inline]
-pub fn dot(a: &[f32], b: &[f32]) -> f32 {
-    dispatch!(sum_terms(a, b, false))
+pub fn dot(a: &[f32], b: &[f32], next: &[f32]) -> f32 {
+    dispatch!(sum_terms(a, b, next, false))
 }
 
 /// As [`dot`], the square of the Euclidean distance.
 #[inline]
-pub fn squared_distance(a: &[f32], b: &[f32]) -> f32 {
-    dispatch!(sum_terms(a, b, true))
+pub fn squared_distance(a: &[f32], b: &[f32], next: &[f32]) -> f32 {
+    dispatch!(sum_terms(a, b, next, true))
 }
 
 /// Asks the processor to load the beginning of a vector.
@@ -117,10 +118,10 @@ mod tests {
         #[test]
         fn versions_agree_on_distances(pairs in vec((-1e3f32..1e3, -1e3f32..1e3), 0..200)) {
             let (a, b): (Vec<f32>, Vec<f32>) = pairs.into_iter().unzip();
-            prop_assert_eq!(dot(&a, &b), portable::sum_terms(&a, &b, false));
-            prop_assert_eq!(squared_distance(&a, &b), portable::sum_terms(&a, &b, true));
+            prop_assert_eq!(dot(&a, &b, &[]), portable::sum_terms(&a, &b, &[], false));
+            prop_assert_eq!(squared_distance(&a, &b, &a), portable::sum_terms(&a, &b, &a, true));
             let exact: f64 = a.iter().zip(&b).map(|(a, b)| f64::from(a - b).powi(2)).sum();
-            prop_assert!((f64::from(squared_distance(&a, &b)) - exact).abs() <= exact * 1e-5);
+            prop_assert!((f64::from(squared_distance(&a, &b, &[])) - exact).abs() <= exact * 1e-5);
         }
 
         #[test]

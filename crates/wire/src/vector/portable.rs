@@ -53,7 +53,7 @@ pub(super) fn histogram(rows: &[Row]) -> [u32; 64] {
 /// The terms of a distance are added in this many separate sums.
 pub(super) const LANES: usize = 32;
 
-pub(super) fn sum_terms(a: &[f32], b: &[f32], is_squared: bool) -> f32 {
+pub(super) fn sum_terms(a: &[f32], b: &[f32], _next: &[f32], is_squared: bool) -> f32 {
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     let mut sums = [0.0; LANES];
     for (a, b) in a.iter().zip(b) {

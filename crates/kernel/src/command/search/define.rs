@@ -2,14 +2,24 @@
 
 use base::SlotSet;
 use catalog::KeyFlag;
-use search::{DEFINITIONS_MAX, Definition, Schema, resolve};
+use protocol::handshake::Peer;
+use search::{DEFINITIONS_MAX, Definition, Key, Schema, resolve};
+use store::Kind;
 use store::indexes::Indexes;
 use wire::effect::Effect;
-use wire::resp::reply::ErrorReply;
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
-use super::{Call, NEEDS_PROXY, await_index, begin_wait, check_rights, park};
+use super::{
+    Call, NEEDS_PROXY, await_index, begin_wait, check_rights, collect, hand_over, may_park, park,
+    send, steady_grouping,
+};
+use crate::clock::awake_clock;
 use crate::command::{Args, CmdResult, NodeContext, Stop};
 use crate::keyspace::Class;
+use crate::searches::{SLICE, Stage, Wait};
+
+/// A thread lists the keys of a larger index.
+const SHORT_LIST_KEYS_MAX: u64 = 4096;
 
 // Libraries compare errors with these words. A proxy knows them, too: see `Merge::Completes`.
 const INDEX_EXISTS: ErrorReply = ErrorReply::new("Index already exists");
@@ -28,9 +38,11 @@ fn definitions<'c>(cx: &'c NodeContext<'_>) -> &'c Indexes {
     cx.command.keys.store().db(cx.command.keys.db()).indexes()
 }
 
-/// A client of one node would change only one shard.
+/// A client of one node would change only one shard. An agent's migration changes all shards.
 fn check_reach(cx: &NodeContext<'_>) -> CmdResult {
-    if cx.command.session.scans_all_shards() || cx.command.keys.serves_all_slots() {
+    let session = &*cx.command.session;
+    let is_agent = matches!(session.introduced, Some((Peer::Agent, _)));
+    if is_agent || session.scans_all_shards() || cx.command.keys.serves_all_slots() {
         Ok(())
     } else {
         Err(NEEDS_PROXY.into())
@@ -106,29 +118,9 @@ pub(super) fn drop_index(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult
     };
     let (name, _) = open(cx, args, index)?;
     if let Some(call) = call {
-        let mut wait = begin_wait(cx, None);
-        wait.index = definitions(cx)[&name[..]].serial;
-        let status = await_index(cx, &name, &wait, |status| status.is_current)?;
-        // A hold may have begun while the command was parked.
-        let is_held = call.round.is_none() && cx.node.env.holds.hold_writes();
-        let Some(status) = status.filter(|_| !(is_held && super::may_park(cx))) else {
-            return Err(park(cx, wait));
-        };
-        check_rights(cx, args, &status.index.schema, KeyFlag::Delete)?;
+        delete_documents(cx, args, &name, call.round.is_some())?;
         if call.round.is_some() {
-            let (reply, keys) = (&mut cx.command.reply, status.index.keys());
-            reply.array(1 + status.index.len() as usize);
-            reply.bulk(
-                status.index.served.as_deref().unwrap_or(&SlotSet::all()).to_string().as_bytes(),
-            );
-            keys.for_each(|key| reply.bulk(key));
             return Ok(());
-        } else if cx.command.keys.reservation.is_some() {
-            return Err(RESERVED.into());
-        }
-        for key in status.index.keys() {
-            cx.command.keys.apply(Effect::Delete { key })?;
-            cx.command.keys.notify(Class::Generic, "del", key);
         }
     }
     let names = definitions(cx)
@@ -138,6 +130,83 @@ pub(super) fn drop_index(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult
         cx.command.keys.apply(Effect::IndexDelete { name })?;
     }
     cx.command.reply.ok();
+    Ok(())
+}
+
+/// Deletes the documents in slices. `only_lists`: answers with the slots, the checksum of the key groups, and the keys instead.
+fn delete_documents(
+    cx: &mut NodeContext<'_>,
+    args: &Args<'_>,
+    name: &[u8],
+    only_lists: bool,
+) -> CmdResult {
+    let db = cx.command.keys.db();
+    let (serial, schema) =
+        cx.node.searches.indexes.schema(cx.command.keys.store_mut(), db, name)?;
+    check_rights(cx, args, &schema, KeyFlag::Delete)?;
+    let mut wait = begin_wait(cx, serial, None);
+    loop {
+        let next = match &mut wait.stage {
+            Stage::Selecting(task) | Stage::Answering(task) => collect(task, wait.until)?,
+            Stage::Begin | Stage::Reading(_) => list_documents(cx, name, &wait, only_lists)?,
+            Stage::Deleting(keys) => {
+                delete_some(cx, &schema, keys)?;
+                if keys.is_empty() {
+                    return Ok(());
+                }
+                None
+            }
+            Stage::Answered(reply, _) => {
+                send(cx, std::mem::take(reply));
+                return Ok(());
+            }
+        };
+        let Some(next) = next else { return Err(park(cx, wait)) };
+        wait.stage = next;
+    }
+}
+
+fn list_documents(
+    cx: &mut NodeContext<'_>,
+    name: &[u8],
+    wait: &Wait,
+    as_reply: bool,
+) -> Result<Option<Stage>, Stop> {
+    let status = await_index(cx, name, wait, |status| status.is_current)?;
+    let Some(index) = status.map(|status| status.index) else { return Ok(None) };
+    let grouping = as_reply.then(|| steady_grouping(cx)).transpose()?;
+    let is_short = index.len() <= SHORT_LIST_KEYS_MAX || !may_park(cx);
+    let list = move || {
+        let Some(grouping) = grouping else {
+            return Stage::Deleting(index.keys().cloned().collect());
+        };
+        let mut out = Vec::new();
+        let reply = &mut ReplyWriter::new(&mut out, Protocol::Resp2);
+        reply.array(2 + index.len() as usize);
+        reply.bulk(index.served.as_deref().unwrap_or(&SlotSet::all()).to_string().as_bytes());
+        reply.bulk(grouping.to_string().as_bytes());
+        index.keys().for_each(|key| reply.bulk(key));
+        Stage::Answered(out, None)
+    };
+    Ok(Some(if is_short { list() } else { Stage::Selecting(hand_over(cx, move |_| Ok(list()))?) }))
+}
+
+/// One slice. A key that has meanwhile got a value of another type stays.
+fn delete_some(cx: &mut NodeContext<'_>, schema: &Schema, keys: &mut Vec<Key>) -> CmdResult {
+    let (may_park, until) = (may_park(cx), awake_clock().plus(SLICE));
+    // A hold may have begun while the command was parked.
+    if may_park && cx.node.env.holds.hold_writes() {
+        return Ok(());
+    } else if cx.command.keys.reservation.is_some() {
+        return Err(RESERVED.into());
+    }
+    let (db, kind) = (cx.command.keys.db(), if schema.is_json { Kind::Json } else { Kind::Hash });
+    while let Some(key) = &keys.pop_if(|_| !may_park || awake_clock() < until) {
+        if cx.command.keys.store().db(db).get(key).is_some_and(|entry| entry.kind() == kind) {
+            cx.command.keys.apply(Effect::Delete { key })?;
+            cx.command.keys.notify(Class::Generic, "del", key);
+        }
+    }
     Ok(())
 }
 
