@@ -116,6 +116,7 @@ pub const METRICS: &[Metric] = &[
     metric("keys_with_expiry", NUMBER, "n", Whole::SumOfMasters, "Keys that expire"),
     metric("keys_expired", COUNT, "n", Whole::SumOfMasters, "Keys removed because their time was over"),
     metric("keys_evicted", COUNT, "n", Whole::SumOfMasters, "Keys removed because memory was short"),
+    metric("documents_failed", NUMBER, "n", Whole::SumOfMasters, "Documents that a search index leaves out for a wrong value"),
     metric("memory_refusals", COUNT, "n", Whole::SumOfMasters, "Commands refused because memory was short"),
     metric("memory_used_bytes", BYTES, "n", Whole::SumOfMasters, "Memory that counts for maxmemory"),
     metric("memory_limit_bytes", BYTES, "n", Whole::SumOfMasters, "maxmemory; 0: no limit"),

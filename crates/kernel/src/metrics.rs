@@ -113,10 +113,11 @@ fn lasting(cx: &NodeContext<'_>) -> [Figure; 5] {
 }
 
 /// What is so now.
-fn present(cx: &NodeContext<'_>) -> [Figure; 13] {
+fn present(cx: &NodeContext<'_>) -> [Figure; 14] {
     let (node, keys) = (&*cx.node, &*cx.command.keys);
     let (clients, store) = (&node.front.clients, keys.store());
     let volatile: usize = (0..store.databases()).map(|db| store.db(db).volatile_len()).sum();
+    let [_, _, failed_documents] = node.searches.indexes.totals();
     let replication = node.replication.as_deref();
     let (lag_ops, lag_ms) = replication.map_or((0, 0), |role| role.lag(keys, monotonic_clock()));
     let log = keys.log().map(Appender::log);
@@ -130,6 +131,7 @@ fn present(cx: &NodeContext<'_>) -> [Figure; 13] {
         ("clients_memory_bytes", node.metrics.clients_bytes),
         ("keys", store.len() as u64),
         ("keys_with_expiry", volatile as u64),
+        ("documents_failed", failed_documents),
         (
             "memory_used_bytes",
             memory::used_bytes().saturating_sub(eviction::not_counted(

@@ -163,6 +163,18 @@ pub(super) fn eviction(scene: &Scene<'_>) -> Vec<Sign> {
     scene.shards().filter_map(sign).collect()
 }
 
+pub(super) fn documents_failed(scene: &Scene<'_>) -> Vec<Sign> {
+    let sign = |instance: &InstanceStatus| {
+        let masters = instance.shards.iter().filter_map(master);
+        let of_master =
+            |node: &NodeStatus| scene.facts.figure(&node.id.to_string(), "documents_failed");
+        let count: f64 = masters.map(of_master).sum();
+        let message = format!("documents that its indexes leave out: {}", number(count));
+        (count > 0.0).then(|| Sign::of_instance(&instance.name, message))
+    };
+    scene.instances().filter_map(sign).collect()
+}
+
 pub(super) fn clients_high(scene: &Scene<'_>) -> Vec<Sign> {
     let facts = scene.facts;
     let sign = |instance: &InstanceStatus| {

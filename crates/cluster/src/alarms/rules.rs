@@ -242,6 +242,15 @@ pub const RULES: &[Rule] = &[
     },
     // --- clients
     Rule {
+        name: "documents-failed",
+        seconds: 3,
+        about: "a search index leaves documents out, because a value does not fit its field",
+        means: "No query finds these documents.",
+        advice: "FT.INFO and the console's page Indexes name the keys and the reasons. Correct the documents.",
+        look: load::documents_failed,
+        ..PLAIN
+    },
+    Rule {
         name: "clients-high",
         bound: Bound::AtLeast(90.0, "%"),
         seconds: 3,
