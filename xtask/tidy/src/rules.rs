@@ -113,7 +113,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         "transfer",
         &[
             "base", "protocol", "wire", "json", "store", "image", "binlog", "api", "trust",
-            "catalog", "net", "remote", "machine",
+            "catalog", "net", "remote", "machine", "search",
         ],
     ),
     ("channel", &["base", "protocol", "wire", "merge", "api", "trust", "gateway", "transfer"]),

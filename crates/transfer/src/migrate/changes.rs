@@ -32,7 +32,8 @@ pub(super) enum Change<'a> {
     All,
     /// A script was sent as text, and may write keys that it does not declare.
     Script,
-    Libraries,
+    /// Of libraries of functions, or of search indexes.
+    Definitions,
 }
 
 /// A command that changes one key.
@@ -122,7 +123,12 @@ pub(super) fn of_command<'a>(args: &Args<'a>) -> Vec<Change<'a>> {
         ("publish" | "spublish" | "script" | "cluster", _) => Vec::new(),
         ("select", &[db]) => vec![Change::Select(number(db))],
         ("flushall" | "flushdb" | "swapdb", _) => vec![Change::All],
-        ("function", _) => vec![Change::Libraries],
+        ("function", _) => vec![Change::Definitions],
+        // Redis tells its replicas of indexes in commands of its own. Only a drop can delete keys.
+        _ if is_search(words[0], b"") => {
+            let may_delete = is_search(words[0], b"DROP") || is_search(words[0], b"_DROP");
+            [Change::Definitions].into_iter().chain(may_delete.then_some(Change::All)).collect()
+        }
         ("del" | "unlink", keys) => {
             keys.iter().map(|key| write(Kind::Remove, &[b"UNLINK", key])).collect()
         }
@@ -159,6 +165,13 @@ pub(super) fn of_command<'a>(args: &Args<'a>) -> Vec<Change<'a>> {
         ("eval" | "evalsha", _) => [Change::Script].into_iter().chain(values(spec, args)).collect(),
         _ => as_it_comes(spec, &words).map_or_else(|| values(spec, args), |change| vec![change]),
     }
+}
+
+/// Whether a command's name begins with `FT.` and then with `start`.
+fn is_search(name: &[u8], start: &[u8]) -> bool {
+    let rest = name.split_at_checked(3).filter(|(module, _)| module.eq_ignore_ascii_case(b"FT."));
+    rest.and_then(|(_, rest)| rest.get(..start.len()))
+        .is_some_and(|it| it.eq_ignore_ascii_case(start))
 }
 
 /// `words`: `pmessage`, the pattern, `__keyevent@<db>__:<event>`, and the key. Also returns the name of the event.

@@ -15,6 +15,7 @@ use wire::resp::response::Response;
 
 use super::Halt;
 use super::backlog::Backlog;
+use super::indexes::Indexes;
 use super::libraries::Libraries;
 use super::side::Side;
 use super::source::SourceNotes;
@@ -32,6 +33,7 @@ pub(super) struct Context<'o> {
     /// Used by an import only.
     pub(super) source: SourceNotes,
     libraries: Libraries,
+    indexes: Indexes,
     started_at: UnixMs,
     orders: Receiver<MigrationWork>,
     output: &'o mut dyn Write,
@@ -45,12 +47,13 @@ impl<'o> Context<'o> {
         orders: Receiver<MigrationWork>,
         output: &'o mut dyn Write,
     ) -> Context<'o> {
-        let (progress, source, libraries, failures) = Default::default();
+        let (progress, source, libraries, indexes, failures) = Default::default();
         Context {
             work,
             progress,
             source,
             libraries,
+            indexes,
             started_at: unix_ms(),
             orders,
             output,
@@ -58,8 +61,15 @@ impl<'o> Context<'o> {
         }
     }
 
-    pub(super) fn copy_libraries(&mut self, from: &mut Side, to: &mut Side) -> Result<(), String> {
-        self.libraries.copy(from, to, &self.work.order.options.filter)
+    /// Copies libraries of functions and search indexes. Returns a warning if an index is left out.
+    pub(super) fn copy_definitions(
+        &mut self,
+        from: &mut Side,
+        to: &mut Side,
+    ) -> Result<Option<String>, String> {
+        let filter = &self.work.order.options.filter;
+        self.libraries.copy(from, to, filter)?;
+        self.indexes.copy(from, to, filter)
     }
 
     /// Every older change is copied, or was made before this process knew of the migration.

@@ -26,6 +26,7 @@ mod context;
 mod copier;
 mod feed;
 mod fence;
+mod indexes;
 mod libraries;
 mod method;
 mod mirror;

@@ -72,7 +72,7 @@ pub(super) struct Replayer {
     /// Removals go into the backlog, where a comparison tells an expiry from a client's write.
     pub(super) compares_removals: bool,
     pub(super) replayed: u64,
-    pub(super) have_libraries_changed: bool,
+    pub(super) have_definitions_changed: bool,
     /// Every command that is still to come is younger than this time.
     pub(super) caught_up_at: Option<Instant>,
     /// The selected databases that have had keys on either side.
@@ -143,7 +143,7 @@ impl Replay<'_> {
         let offset = position.offset;
         match (change, position.db.map(|db| At { feed, offset, db })) {
             (Change::Select(db), _) => position.db = db,
-            (Change::Libraries, _) => self.state.have_libraries_changed = true,
+            (Change::Definitions, _) => self.state.have_definitions_changed = true,
             (Change::Script, _) => self.backlog.is_inexact = true,
             (Change::All, _) => {
                 self.flush()?;

@@ -208,7 +208,7 @@ impl<'s, 'o> Session<'s, 'o> {
         self.context.progress.warning = None;
         let Copier { from, to, .. } = &mut self.copier;
         if !is_cut_over {
-            self.context.copy_libraries(from, to)?;
+            self.context.progress.warning = self.context.copy_definitions(from, to)?;
         }
         if !libraries::of_side(from)?.is_subset(&libraries::of_side(to)?) {
             let side = if is_cut_over { "old server" } else { "instance" };

@@ -16,7 +16,7 @@ use super::feed::{EVENTS_PATTERN, EVENTS_SETTING};
 use super::read::{shortened, time_of};
 use super::server::{Server, address_seen_from, at};
 use super::side::{Master, Side};
-use super::{libraries, method, scan};
+use super::{indexes, libraries, method, scan};
 use crate::keys::{Running, link};
 
 /// Deadlines are copied as times of day, so clocks should agree within this time, ms.
@@ -78,6 +78,12 @@ pub(crate) fn survey(
         check_use(master, &mut survey.plan.warnings).map_err(at(&address))?;
     }
     survey.plan.warnings.extend(check_selection(&mut side, &options.filter)?);
+    let indexes = indexes::list(&mut side, &options.filter)?;
+    survey.plan.warnings.extend(indexes::warning(&indexes));
+    if !indexes.is_empty() {
+        let text = "search indexes are copied until the cutover, but their aliases are not, and later changes do not go back";
+        survey.plan.warnings.push(text.to_owned());
+    }
     read_settings(&mut side.masters[0].connection, &mut survey)?;
     cost::describe(&mut side, options, &mut survey.plan)?;
     check_instance(instance, &mut side, &options.filter, &mut survey)?;
@@ -264,11 +270,12 @@ fn allows_psync(master: &Master, connection: &mut Connection) -> Result<bool, St
 fn check_use(master: &mut Master, warnings: &mut Vec<String>) -> Result<(), String> {
     let modules = master.info.fields().filter(|(name, _)| *name == "module");
     // Redis 8 and Valkey 9 list parts of themselves as modules. JSON documents are copied, and search has no keys.
-    // `bf` stays in the warning, because that module has further types beside Bloom filters.
-    let modules = modules
-        .filter_map(|(_, it)| Info::part(it, "name"))
-        .filter(|it| !["vectorset", "lua", "ReJSON", "json", "search"].contains(it));
-    if let modules @ [_, ..] = &Vec::from_iter(modules)[..] {
+    let mut modules = Vec::from_iter(modules.filter_map(|(_, it)| Info::part(it, "name")));
+    if modules.contains(&"bf") && master.info.field("pollux_version").is_none() {
+        warnings.push("of the keys of the module bf, only Bloom filters can be copied".to_owned());
+    }
+    modules.retain(|it| !["vectorset", "lua", "ReJSON", "json", "search", "bf"].contains(it));
+    if !modules.is_empty() {
         warnings.push(format!(
             "the server has modules, whose keys cannot be copied: {}",
             named(modules)

@@ -198,8 +198,9 @@ impl Session<'_, '_> {
         for (origin, master) in self.replayer.origins.iter_mut().zip(&self.copier.from.masters) {
             origin.slots.clone_from(&master.slots);
         }
-        if std::mem::take(&mut self.replayer.have_libraries_changed) && !self.order().is_cut_over {
-            self.context.copy_libraries(&mut self.copier.from, &mut self.copier.to)?;
+        if std::mem::take(&mut self.replayer.have_definitions_changed) && !self.order().is_cut_over
+        {
+            self.context.copy_definitions(&mut self.copier.from, &mut self.copier.to)?;
         }
         let covers = self.replayer.caught_up_at.map(|at| {
             let time = unix_ms().0.saturating_sub(at.elapsed().as_millis() as u64);

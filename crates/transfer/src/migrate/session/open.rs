@@ -67,7 +67,7 @@ pub(super) fn open<'s, 'o>(
     (replayer.origins, replayer.is_off) = (origins.collect(), is_paused);
     replayer.observe(&from, &to);
     if !order.is_cut_over {
-        context.copy_libraries(&mut from, &mut to)?;
+        context.copy_definitions(&mut from, &mut to)?;
     }
     let audit = (!from.has_offsets).then(|| Audit::new(&mut from)).transpose()?;
     let copier = Copier::new(from, to, !order.is_cut_over);

@@ -318,3 +318,43 @@ fn a_new_instance_takes_users_settings_and_functions_over_tls() {
         .map(|it| json(&site, it).to_string());
     assert!(!(shown.concat() + &site.everything_printed()).contains("s3cret"));
 }
+
+/// No free server has the modules of Redis, so `pollux server` is the old server.
+#[test]
+fn documents_filters_and_indexes_move_to_shards_and_back() {
+    const READS: [&str; 5] = [
+        "JSON.MGET doc:1 doc:2 doc:3 $",
+        "BF.SCANDUMP seen 1",
+        "BF.CARD seen",
+        "FT.SEARCH i @n:[2,9]",
+        "FT._LIST",
+    ];
+    let dir = tempfile::tempdir().unwrap();
+    let server = crate::server::Server::start(dir.path(), &["--repl-diskless-sync-delay", "0"]);
+    let (site, old) = (cluster::running(POLLUX, &["--shards", "2"]), server.address());
+    let new = &site.endpoint();
+    let change = |at: &str, n: usize| {
+        let changes = format!(
+            r#"JSON.MERGE doc:{n} $ {{"n":{n},"l":[]}}; JSON.ARRAPPEND doc:1 $.l {n}; BF.ADD seen {n}"#
+        );
+        assert_eq!(text(at, &changes), "1");
+    };
+    let switch = |verb: &str| {
+        let switched = json(&site, &format!("migrate {verb} default"));
+        assert_eq!(switched["comparison"]["differing"]["count"], 0, "{switched}");
+        assert_eq!(READS.map(|it| send(new, it)), READS.map(|it| send(old, it)), "after {verb}");
+    };
+    change(old, 1);
+    send(
+        old,
+        "FT.CREATE i ON JSON PREFIX 1 doc: SCHEMA $.l AS l NUMERIC; FT.CREATE dropped SCHEMA t TAG",
+    );
+    site.run_line(&format!("migrate start default --from redis://{old}"));
+    assert_eq!(text(new, "FT.SEARCH i @l:[1,1] NOCONTENT"), "1 doc:1");
+    send(old, "FT.ALTER i SCHEMA ADD $.n AS n NUMERIC; FT.DROPINDEX dropped");
+    change(old, 2);
+    switch("cutover");
+    change(new, 3);
+    switch("back");
+    assert_eq!(text(old, "FT.SEARCH i @n:[2,9] NOCONTENT"), "2 doc:2 doc:3");
+}
