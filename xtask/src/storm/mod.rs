@@ -73,7 +73,7 @@ pub(crate) struct Options {
     minutes: u64,
     /// With an odd seed backups are in a shared directory, else on each host. Seeds 2, 3, 6, 7 and so on encrypt backups.
     /// With seeds 4 to 7, 12 to 15 and so on, every host runs `pollux host run`.
-    /// With a multiple of 3 the searched documents are JSON, which redis-server cannot load from an export
+    /// With a multiple of 3 the searched documents are JSON, beside a Bloom filter. redis-server cannot load these from an export
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Only these operations, separated by commas

@@ -1,4 +1,4 @@
-//! A client that changes documents, and compares queries of their index with a plain scan.
+//! A client that changes documents, and compares queries of their index with a plain scan. Beside JSON, it also fills a Bloom filter.
 //!
 //! ```text
 //!   write --> read all documents --> query --> read all documents again --> if both readings agree, the query must agree
@@ -25,14 +25,27 @@ pub(super) struct Documents {
     create: &'static str,
     write: &'static str,
     read: &'static str,
+    has_filter: bool,
 }
 
-pub(super) const HASHES: Documents =
-    Documents { create: "FT.CREATE found SCHEMA n NUMERIC", write: "HSET K n N", read: "HGET K n" };
+/// Adds an item to a Bloom filter and to a set, and returns whether the filter has all items of a sample, and as many as the set.
+const ADD_ITEM: &str = "if redis.call('BF.ADD', KEYS[1], ARGV[1]) == 1 then redis.call('SADD', KEYS[2], ARGV[1]) end \
+    for _, item in ipairs(redis.call('SRANDMEMBER', KEYS[2], 20)) do \
+        if redis.call('BF.EXISTS', KEYS[1], item) == 0 then return 0 end \
+    end \
+    return redis.call('BF.CARD', KEYS[1]) == redis.call('SCARD', KEYS[2]) and 1 or 0";
+
+pub(super) const HASHES: Documents = Documents {
+    create: "FT.CREATE found SCHEMA n NUMERIC",
+    write: "HSET K n N",
+    read: "HGET K n",
+    has_filter: false,
+};
 pub(super) const JSON: Documents = Documents {
     create: "FT.CREATE found ON JSON SCHEMA $.n AS n NUMERIC",
     write: "JSON.MERGE K $ {\"n\":N}",
     read: "JSON.GET K .n",
+    has_filter: true,
 };
 
 fn call(client: &mut Client, command: &str) -> io::Result<Response> {
@@ -93,6 +106,11 @@ impl Documents {
                 .replace(" N", &format!(" {serial}"))
                 .replace(":N", &format!(":{serial}")),
         )?;
+        let item = serial.to_string();
+        let add = ["EVAL", ADD_ITEM, "2", "{seen}filter", "{seen}set", &item].map(str::as_bytes);
+        if self.has_filter && client.call(&add)? == Response::Integer(0) {
+            storm.fail(format!("the Bloom filter differs from its set after item {item}"));
+        }
         let before = self.scan(client)?;
         let reply = call(
             client,
