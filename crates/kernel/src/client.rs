@@ -332,6 +332,7 @@ impl Blocked {
         match self.on.on_timeout {
             TimeoutReply::Ok
             | TimeoutReply::Busy
+            | TimeoutReply::Search
             | TimeoutReply::Count(_)
             | TimeoutReply::Unsettled { .. } => true,
             TimeoutReply::NullArray

@@ -62,6 +62,8 @@ pub enum TimeoutReply {
     Ok,
     /// A checkpoint is being written, and nobody waits for its end (DEBUG RELOAD inside MULTI).
     Busy,
+    /// A command of search has no deadline here, and ends by itself with its answer or an error.
+    Search,
     NullArray,
     /// As `NullArray`, but null inside MULTI (BLMOVE): what RESP2 sees of the difference between a
     /// command that did not wait and one that waited in vain.

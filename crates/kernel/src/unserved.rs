@@ -54,6 +54,7 @@ impl Unserved {
             TimeoutReply::Busy => {
                 Unserved::Error(ErrorReply::new("ERR a snapshot is being written, try again later"))
             }
+            TimeoutReply::Search => Unserved::Error(search::TIMEOUT),
             TimeoutReply::Count(count) => Unserved::Count(count),
             TimeoutReply::Unsettled { number } => node
                 .held_reply(number, UNSETTLED)

@@ -115,7 +115,7 @@ fn may_park(cx: &NodeContext<'_>) -> bool {
 fn park(cx: &mut NodeContext<'_>, mut wait: Wait) -> Stop {
     wait.parked_at = awake_clock();
     cx.node.searches.waits.insert(cx.command.session.token, wait);
-    Stop::Block(BlockOn::without_keys(None, TimeoutReply::NullArray))
+    Stop::Block(BlockOn::without_keys(None, TimeoutReply::Search))
 }
 
 /// Hands a step to a thread.

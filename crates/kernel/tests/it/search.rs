@@ -33,6 +33,7 @@ fn others_write_during_a_long_query_that_sees_one_moment() {
     with_node(dir.path(), |address, client| {
         fill(client);
         let (mut other, mut writes, mut during) = (connect(address), 0, 0);
+        let Integer(id) = client.say("CLIENT ID") else { panic!("an id is a number") };
         while during < 20 {
             let sum = "FT.AGGREGATE i * GROUPBY 0 REDUCE SUM 1 @n AS sum TIMEOUT 0";
             let reply = beside(client, sum, || {
@@ -41,6 +42,7 @@ fn others_write_during_a_long_query_that_sees_one_moment() {
                     "redis.call('HINCRBY',KEYS[1],'n',1)redis.call('HINCRBY',KEYS[2],'n',-1)";
                 let (first, last) = (1 + writes % 100, DOCUMENTS - writes % 100);
                 ask(&mut other, &format!("EVAL {script} 2 doc:{first} doc:{last}"));
+                assert_eq!(ask(&mut other, &format!("CLIENT UNBLOCK {id}")), ":0\r\n");
                 during += usize::from(field(&mut other, "clients", "blocked_clients") == "1");
             });
             assert!(reply.ends_with(&format!("\n{DOCUMENTS}\r\n")), "{reply}");

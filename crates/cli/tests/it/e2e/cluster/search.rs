@@ -33,7 +33,8 @@ fn fill(client: &mut Client) {
 }
 
 fn answers(client: &mut Client) -> [Response; 5] {
-    QUERIES.map(|query| client.say(query))
+    client.ask_all(&QUERIES);
+    QUERIES.map(|_| client.hear())
 }
 
 #[test]
