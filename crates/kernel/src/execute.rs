@@ -469,8 +469,12 @@ impl ExecutionContext<'_> {
         self.node.top_keys.replied = self.scratch.len();
         if result.is_ok() && session.reply_mode == ReplyMode::On {
             if let Some(output) = self.node.front.net.output(token) {
-                // Messages that the command has sent to its own client (PUBLISH) leave after the reply.
-                output.insert(position, self.scratch);
+                if self.scratch.len() > SCRATCH_KEPT_MAX && output.end() == position {
+                    output.append_shared(Shared::new(std::mem::take(self.scratch)));
+                } else {
+                    // Messages that the command has sent to its own client (PUBLISH) leave after the reply.
+                    output.insert(position, self.scratch);
+                }
             }
         } else if result.is_ok() {
             end_skip(&mut session);
