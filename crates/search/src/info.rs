@@ -4,7 +4,7 @@ use wire::resp::reply::{Protocol, ReplyWriter};
 
 use crate::indexes::{Resolved, Status};
 use crate::part::{Part, Row};
-use crate::schema::{Field, FieldKind, METRICS, NUMBER_TYPES, Schema};
+use crate::schema::{EF_RUNTIME_MIN, Field, FieldKind, METRICS, NUMBER_TYPES, Schema};
 use crate::value::{Fields, Value};
 
 /// The failed documents that are named.
@@ -113,6 +113,9 @@ fn attribute(field: &Field) -> Item<'_> {
                     ("M", Item::Count(graph.m)),
                     ("ef_construction", Item::Count(graph.ef_construction)),
                 ]);
+                // A lower effort was raised, and libraries compare the reply with their own schema.
+                let is_own = graph.ef_runtime > EF_RUNTIME_MIN;
+                pairs.extend(is_own.then_some(("ef_runtime", Item::Count(graph.ef_runtime))));
             }
         }
     }

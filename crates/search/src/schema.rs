@@ -17,7 +17,7 @@ const DEFINITION_BYTES_MAX: usize = 256 << 10;
 const DIMENSIONS_MAX: usize = 32_768;
 pub(crate) const EFFORT_MAX: usize = 100_000;
 /// Libraries write the default of Redis, 10, into their schemas. With that effort a search misses a quarter of the neighbours.
-const EF_RUNTIME_MIN: usize = 80;
+pub(crate) const EF_RUNTIME_MIN: usize = 80;
 
 /// A stored definition.
 #[derive(Debug)]

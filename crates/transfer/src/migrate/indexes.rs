@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use api::KeyFilter;
+use remote::Info;
 use wire::resp::response::Response;
 
 use super::read::shortened;
@@ -41,26 +42,22 @@ impl Indexes {
         to: &mut Side,
         filter: &KeyFilter,
     ) -> Result<Option<String>, String> {
-        let mut wanted = list(from, filter)?;
+        let (mut wanted, mut refused) = (list(from, filter)?, Definitions::new());
         for master in &mut to.masters {
             for (db, name) in self.copied.keys().filter(|it| !wanted.contains_key(*it)) {
                 if master.select(*db)? {
                     call(master, &[b"FT.DROPINDEX", name])?;
                 }
             }
-            for (place, definition) in &mut wanted {
-                let Ok(words) = &*definition else { continue };
-                let copied = self.copied.get(place);
+            for (place, definition) in &wanted {
+                let (Ok(words), copied) = (definition, self.copied.get(place)) else { continue };
                 let replaces = copied.map_or(filter.is_all(), |copied| copied != definition);
-                let refusal = match create(master, place, words, replaces)? {
-                    Some(why) if why.contains("already exists") && copied.is_some() => None,
-                    refusal => refusal,
-                };
-                if let Some(why) = refusal {
-                    *definition = Err(why);
-                }
+                let refusal = create(master, place, words, replaces)?
+                    .filter(|why| copied.is_none() || !why.contains("already exists"));
+                refused.extend(refusal.map(|why| (place.clone(), Err(why))));
             }
         }
+        wanted.append(&mut refused);
         let warning = warning(&wanted);
         wanted.retain(|_, definition| definition.is_ok());
         self.copied = wanted;
@@ -101,8 +98,18 @@ pub(super) fn list(side: &mut Side, filter: &KeyFilter) -> Result<Definitions, S
     };
     for db in dbs.into_iter().filter(|db| filter.has_db(*db)) {
         master.select(db)?;
-        // Most servers have no search.
-        let Response::Array(names) = call(master, &[b"FT._LIST"])? else { break };
+        let names = match call(master, &[b"FT._LIST"])? {
+            Response::Array(names) => names,
+            // A passing error, such as BUSY, must not look like a server without indexes.
+            Response::Error(why) if !why.starts_with("ERR") && !why.starts_with("NOPERM") => {
+                return Err(at(&master.address)(why));
+            }
+            Response::Error(why) if has_search(master) => {
+                all.insert((db, b"all".to_vec()), Err(why));
+                break;
+            }
+            _ => break,
+        };
         for name in names.iter().filter_map(Response::as_bytes).take(search::DEFINITIONS_MAX) {
             let info = call(master, &[b"FT.INFO", name])?;
             // Redis lists the indexes of database 0 in every database.
@@ -112,6 +119,13 @@ pub(super) fn list(side: &mut Side, filter: &KeyFilter) -> Result<Definitions, S
         }
     }
     Ok(all)
+}
+
+fn has_search(master: &Master) -> bool {
+    master
+        .info
+        .fields()
+        .any(|(name, it)| name == "module" && Info::part(it, "name") == Some("search"))
 }
 
 /// Names the first index that is left out.

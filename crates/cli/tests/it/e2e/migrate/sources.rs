@@ -349,7 +349,12 @@ fn documents_filters_and_indexes_move_to_shards_and_back() {
         old,
         "FT.CREATE i ON JSON PREFIX 1 doc: SCHEMA $.l AS l NUMERIC; FT.CREATE dropped SCHEMA t TAG",
     );
+    send(
+        old,
+        "FT.CREATE near SCHEMA v VECTOR HNSW 8 TYPE INT8 DIM 2 DISTANCE_METRIC IP EF_RUNTIME 321",
+    );
     site.run_line(&format!("migrate start default --from redis://{old}"));
+    assert!(text(new, "FT.INFO near").contains("ef_runtime 321"));
     assert_eq!(text(new, "FT.SEARCH i @l:[1,1] NOCONTENT"), "1 doc:1");
     send(old, "FT.ALTER i SCHEMA ADD $.n AS n NUMERIC; FT.DROPINDEX dropped");
     change(old, 2);
