@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   query   all shards: part? --counts of words--> all shards: part, with all counts --parts--> one shard: the reply
-//!   DD      all shards: keys? --keys--> UNLINK, in portions --> all shards: FT.DROPINDEX
+//!   DD      all shards: keys? --keys--> UNLINK, one portion for each shard at a time --> all shards: FT.DROPINDEX
 //! ```
 //!
 //! Invariant: the first answers cover each slot exactly once, and agree about the key groups.
@@ -33,6 +33,8 @@ pub(super) struct Search {
     shards: Vec<usize>,
     /// Chooses the shard that writes the reply.
     random: usize,
+    /// For each shard, the UNLINKs that are still to be sent. All at once would hold up the other clients of that shard.
+    unlinks: Vec<Vec<Part>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +53,7 @@ pub(super) fn begin(spec: &CommandSpec, args: &Args<'_>, shards: &dyn Shards) ->
         stage,
         shards: (0..shards.count()).collect(),
         random: shards.random() as usize,
+        unlinks: Vec::new(),
     };
     search.ask_all(stage, &[])
 }
@@ -82,9 +85,7 @@ impl Search {
     pub(super) fn answer(mut self, replies: &[Vec<u8>]) -> Answered {
         if let Stage::Unlinks = self.stage {
             raw::check_all(replies)?;
-            let parts =
-                self.shards.iter().map(|shard| Part::of(*shard, &[&self.words[0], &self.words[1]]));
-            return Ok(Some((Combiner::Merge(Merge::Completes), parts.collect())));
+            return Ok(Some(self.unlink_next()));
         }
         if replies.iter().all(|reply| lacks_index(reply)) {
             return raw::check_all(replies).and(Err(UNEXPECTED));
@@ -114,9 +115,8 @@ impl Search {
     }
 
     /// Each reply has the slots of a shard, the checksum of its key groups, and then its keys.
-    fn unlink(self, replies: &[&Vec<u8>]) -> Result<Round, ErrorReply> {
-        let (mut covered, mut count, mut parts) = (SlotSet::default(), 0, Vec::new());
-        let mut first_grouping = None;
+    fn unlink(mut self, replies: &[&Vec<u8>]) -> Result<Round, ErrorReply> {
+        let (mut covered, mut count, mut first_grouping) = (SlotSet::default(), 0, None);
         for (shard, reply) in self.shards.iter().zip(replies) {
             let texts = Raw(reply).texts()?;
             let [slots, grouping, keys @ ..] = &texts[..] else { return Err(UNEXPECTED) };
@@ -127,14 +127,22 @@ impl Search {
                 str::from_utf8(slots).ok().and_then(|it| it.parse().ok()).ok_or(UNEXPECTED)?;
             covered.toggle(&slots);
             count += slots.len();
-            parts.extend(
-                keys.chunks(KEYS_PER_UNLINK)
-                    .map(|keys| Part::of(*shard, &[&[&b"UNLINK"[..]], keys].concat())),
-            );
+            let unlink = |keys: &[&[u8]]| Part::of(*shard, &[&[&b"UNLINK"[..]], keys].concat());
+            self.unlinks.push(keys.chunks(KEYS_PER_UNLINK).map(unlink).collect());
         }
         if count != Slot::COUNT || covered.len() != count {
             return Err(PARTS_DO_NOT_FIT);
         }
-        Ok((Combiner::Search(Box::new(Search { stage: Stage::Unlinks, ..self })), parts))
+        Ok(self.unlink_next())
+    }
+
+    /// After the last keys, the index is dropped.
+    fn unlink_next(mut self) -> Round {
+        let parts = Vec::from_iter(self.unlinks.iter_mut().filter_map(Vec::pop));
+        if parts.is_empty() {
+            let drop = |shard: &usize| Part::of(*shard, &[&self.words[0], &self.words[1]]);
+            return (Combiner::Merge(Merge::Completes), self.shards.iter().map(drop).collect());
+        }
+        (Combiner::Search(Box::new(Search { stage: Stage::Unlinks, ..self })), parts)
     }
 }

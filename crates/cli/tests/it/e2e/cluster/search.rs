@@ -20,6 +20,7 @@ const QUERIES: [&str; 5] = [
     "FT.AGGREGATE items * GROUPBY 1 @kind REDUCE SUM 1 @price AS sum SORTBY 2 @sum DESC",
     "JSON.MGET item:1 item:2 item:3 none $.price",
 ];
+const MANY: &str = "EVAL for\ti=1,2500\tdo\tredis.call('JSON.SET',KEYS[1]..i,'$','{}')end\treturn\t1 1 item:{many}";
 
 fn fill(client: &mut Client) {
     let create = "FT.CREATE items ON JSON PREFIX 1 item: SCHEMA $.name AS name TEXT $.kind AS kind TAG $.price AS price NUMERIC";
@@ -87,6 +88,8 @@ fn shards_give_the_answers_of_one_server_through_scaling_failover_and_a_clone() 
         "",
         &[
             ("SET other 1", ok()),
+            // One shard needs several portions to delete these documents.
+            (MANY, Integer(1)),
             ("FT.DROPINDEX shop DD", ok()),
             ("DBSIZE", Integer(1)),
             ("GET other", text("1")),
