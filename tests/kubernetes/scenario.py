@@ -278,7 +278,14 @@ def empty_volume():
 @step
 def all_deleted():
     kubelet.held.update(pod.name for pod in hosts())
-    kubectl("delete pods --all")
+    # The successor of a host has the same name, so only the uid tells that a pod has gone.
+    uids = {pod["metadata"]["uid"] for pod in kubelet.wanted.objects.values()}
+    kubectl("delete pods --all --wait=false")
+
+    def are_gone():
+        return uids.isdisjoint(pod["metadata"]["uid"] for pod in kubelet.wanted.objects.values())
+
+    eventually("all pods are gone", are_gone, 400)
     kubelet.held.clear()
 
 
