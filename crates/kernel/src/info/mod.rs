@@ -663,7 +663,7 @@ mod tests {
     #[test]
     fn sections_by_name() {
         let all = "Server TLS Clients Memory Persistence Threads Stats Replication CPU Hotkeys Modules \
-                   Commandstats Errorstats Latencystats Cluster Scripting Engines Keyspace Keysizes Pollux";
+                   Search Commandstats Errorstats Latencystats Cluster Scripting Engines Keyspace Keysizes Pollux";
         let default = "Server TLS Clients Memory Persistence Stats Replication CPU Hotkeys Modules \
                        Errorstats Cluster Keyspace Pollux";
         check(&[], default);
