@@ -20,6 +20,8 @@ const QUIET: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Load {
     Set,
+    /// One client, so each SET has a turn of its own.
+    SetAlone,
     /// Each client talks to one master of a cluster.
     SetDirect,
     /// Pipelines of 16, with all keys in one slot.
@@ -45,6 +47,7 @@ impl Load {
     pub(super) fn shape(self) -> (u32, String) {
         let (requests, args) = match self {
             Load::Set => (40_000, "-t set -d 64 -r 100000"),
+            Load::SetAlone => (10_000, "-c 1 -t set -d 64 -r 100000"),
             Load::SetDirect => (30_000, "--cluster -t set -d 64 -r 100000"),
             Load::SetPipelined => (400_000, "-P 16 -r 100000 set {a}__rand_int__ VALUE"),
             Load::Info => (10_000, "info"),
