@@ -4,6 +4,7 @@
 //!   writers     all types, through proxies and directly --> ledger <-- compared after each operation
 //!   readers     hot keys, from the caches of proxies                   no read is stale
 //!   searcher    changes documents, and queries their index             each query equals a plain scan
+//!   batches     aggregates many documents, and deletes them with DD    the sum is exact, and no document stays
 //!   operator    scale, edition, drain, failover, backup, restore ...   one after the other
 //!   faults      kill, stop, cut, slow line, slow disk, clock ...       one after the other, at the same time
 //!   afterwards  health becomes "well" by itself; every listed backup is restored and compared; nothing is left over
@@ -12,6 +13,7 @@
 //! The seed chooses operations and faults. How they interleave is up to the machine, so a seed does not repeat a run exactly.
 
 mod auto_groups;
+mod batches;
 mod config_servers;
 mod faults;
 mod hosts;
@@ -292,6 +294,7 @@ fn play(
             scope.spawn(move || hot_keys.run(storm, address, seed));
         }
         scope.spawn(|| documents.search(storm, options.seed));
+        scope.spawn(|| batches::run(storm, options.seed));
         let time = Duration::from_secs(60 * options.minutes);
         if let Err(error) = operations::run(&mut operator, chosen, time) {
             storm.fail(format!("{error:#}"));

@@ -17,6 +17,8 @@ use super::Storm;
 use super::values::words;
 
 const KEYS: usize = 200;
+/// The ledger does not cover this database.
+const DATABASE: u16 = 2;
 const PAUSE: Duration = Duration::from_millis(50);
 const REPLY_TIME: Duration = Duration::from_secs(3);
 
@@ -48,19 +50,19 @@ pub(super) const JSON: Documents = Documents {
     has_filter: true,
 };
 
-fn call(client: &mut Client, command: &str) -> io::Result<Response> {
+pub(super) fn call(client: &mut Client, command: &str) -> io::Result<Response> {
     client.call(&Vec::from_iter(command.split(' ').map(str::as_bytes)))
 }
 
-/// The documents are in database 2, which the ledger does not cover.
-fn connect(address: &str) -> Option<Client> {
+pub(super) fn connect(address: &str, database: u16) -> Option<Client> {
     let mut client = Client::connect_within(address, REPLY_TIME).ok()?;
-    matches!(call(&mut client, "SELECT 2"), Ok(Response::Simple(_))).then_some(client)
+    let selected = call(&mut client, &format!("SELECT {database}"));
+    matches!(selected, Ok(Response::Simple(_))).then_some(client)
 }
 
 impl Documents {
     pub(super) fn create_index(&self, storm: &Storm) -> Result<()> {
-        let client = storm.endpoints.iter().find_map(|address| connect(address));
+        let client = storm.endpoints.iter().find_map(|address| connect(address, DATABASE));
         let reply = client.map(|mut client| call(&mut client, self.create)).transpose()?;
         ensure!(matches!(reply, Some(Response::Simple(_))), "{}: {reply:?}", self.create);
         Ok(())
@@ -75,7 +77,8 @@ impl Documents {
                 connection = None;
                 continue;
             };
-            connection = connection.or_else(|| connect(random.pick::<String>(&storm.endpoints)));
+            connection =
+                connection.or_else(|| connect(random.pick::<String>(&storm.endpoints), DATABASE));
             connection.take_if(|client| {
                 self.round(storm, client, &mut random, serial)
                     .map(|count| compared += count)

@@ -41,12 +41,16 @@ const COUNTERS: [(&str, &str); 3] = [
 ];
 
 /// How a contested key is read, and its writes. `$` stands for one of a few elements, and `%` for a new value.
-const CONTESTED: [(&str, &[&str]); 5] = [
+const CONTESTED: [(&str, &[&str]); 6] = [
     ("GET K", &["SET K %", "SET K %", "INCR K", "DEL K"]),
     ("HGETALL K", &["HSET K $ %", "HSET K $ %", "HINCRBY K $ 1", "HDEL K $", "DEL K"]),
     ("SMEMBERS K", &["SADD K $", "SADD K $", "SADD K $", "SREM K $", "DEL K"]),
     ("ZRANGE K 0 -1 WITHSCORES", &["ZADD K % $", "ZINCRBY K 1 $", "ZREM K $", "DEL K"]),
     ("LRANGE K 0 -1", &["RPUSH K %", "LPUSH K %", "RPUSH K %", "LPOP K", "DEL K"]),
+    (
+        "JSON.GET K",
+        &["JSON.SET K . {\"$\":%}", "JSON.MERGE K . {\"$\":[%]}", "JSON.DEL K [\"$\"]", "DEL K"],
+    ),
 ];
 
 /// What the writers of all regions have sent.
