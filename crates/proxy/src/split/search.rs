@@ -33,7 +33,7 @@ pub(super) struct Search {
     shards: Vec<usize>,
     /// Chooses the shard that writes the reply.
     random: usize,
-    /// For each shard, the UNLINKs that are still to be sent. All at once would hold up the other clients of that shard.
+    /// For each shard, the UNLINKs that are still to be sent. The other clients of that shard get their turns between two UNLINKs.
     unlinks: Vec<Vec<Part>>,
 }
 
@@ -144,5 +144,40 @@ impl Search {
             return (Combiner::Merge(Merge::Completes), self.shards.iter().map(drop).collect());
         }
         (Combiner::Search(Box::new(Search { stage: Stage::Unlinks, ..self })), parts)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::resp::response::encode_command;
+
+    use super::*;
+
+    /// The first requests of DD, after two shards have answered with their slots and the checksums of their key groups.
+    fn first_requests(answers: [(&str, &str); 2]) -> Result<Vec<Part>, ErrorReply> {
+        let replies = answers.map(|(slots, grouping)| {
+            let mut reply = Vec::new();
+            encode_command(&mut reply, &[slots, grouping, "key"].map(str::as_bytes));
+            reply
+        });
+        let words = ["FT.DROPINDEX", "i", "DD"].map(Vec::from).to_vec();
+        let search = Search {
+            words,
+            stage: Stage::Keys,
+            shards: vec![0, 1],
+            random: 0,
+            unlinks: Vec::new(),
+        };
+        Ok(search.answer(&replies)?.expect("a round follows").1)
+    }
+
+    #[test]
+    fn no_document_is_deleted_while_slots_move_or_keys_regroup() {
+        let unlinks = [0, 1].map(|shard| Part::of(shard, &[b"UNLINK", b"key"]));
+        assert_eq!(first_requests([("0-99", "7"), ("100-16383", "7")]), Ok(unlinks.to_vec()));
+        for other in [("100-16383", "8"), ("101-16383", "7"), ("99-16383", "7"), ("99-16382", "7")]
+        {
+            assert_eq!(first_requests([("0-99", "7"), other]), Err(PARTS_DO_NOT_FIT), "{other:?}");
+        }
     }
 }
