@@ -7,11 +7,16 @@ use wire::resp::reply::ErrorReply;
 use crate::{Args, CommandSpec};
 
 /// The beginnings of the commands of Redis' search and sketches that are not built.
-const UNBUILT: [&str; 12] = [
+const UNBUILT: [&str; 17] = [
+    "FT.ADD",
     "FT.CONFIG",
+    "FT.DEL",
     "FT.DICT",
+    "FT.DROP",
     "FT.EXPLAIN",
+    "FT.GET",
     "FT.HYBRID",
+    "FT.MGET",
     "FT.PROFILE",
     "FT.SPELLCHECK",
     "FT.SUG",

@@ -120,6 +120,13 @@ impl Indexes {
         [self.entries.len() as u64, sum(Index::len), sum(Index::failure_count)]
     }
 
+    /// The number of indexes that have not finished their first scan.
+    pub fn building(&self, store: &Store) -> usize {
+        let scanning = self.entries.iter().filter(|entry| entry.scan.is_some()).count();
+        // The newest definition may have no entry yet.
+        scanning.max(usize::from(self.version != store.indexes_version()))
+    }
+
     /// One slice for the index that a client waits for. Such slices outrun any writes.
     pub fn prepare(
         &mut self,

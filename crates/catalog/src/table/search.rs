@@ -1,4 +1,4 @@
-//! table: the commands of the group "search". The versions are those of the module in Redis, so no `redis-version` hides a command.
+//! table: the commands of the group "search". The versions are those of the module in Redis.
 
 use crate::property::Property as P;
 use crate::row::{block, integer, one_of, row, string, token};
@@ -34,6 +34,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("ft.aliasdel", 2, &[F::Write], &[C::Search])
         .docs("1.0.0", "O(1)", "Removes an alias.")
         .arguments(&[string("alias")]),
+    row("ft.aliaslist", 2, &[F::Readonly], &[C::Search])
+        .docs(
+            "8.10.0",
+            "O(N) where N is the number of indexes and aliases.",
+            "Returns the aliases of an index.",
+        )
+        .arguments(&[string("index")]),
     row("ft.aliasupdate", 3, &[F::Write, F::Denyoom], &[C::Search])
         .docs("1.0.0", "O(1)", "Creates an alias, or points an alias to another index.")
         .arguments(&[string("alias"), string("index")]),

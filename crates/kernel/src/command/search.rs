@@ -20,6 +20,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("ft.aggregate", Handler::Node(|cx, args| query::run(cx, args, Kind::Aggregate))),
     ("ft.aliasadd", Handler::Node(|cx, args| define::set_alias(cx, args, false))),
     ("ft.aliasdel", Handler::Node(define::delete_alias)),
+    ("ft.aliaslist", Handler::Node(define::list_aliases)),
     ("ft.aliasupdate", Handler::Node(|cx, args| define::set_alias(cx, args, true))),
     ("ft.alter", Handler::Node(define::alter)),
     ("ft.create", Handler::Node(define::create)),

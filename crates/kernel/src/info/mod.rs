@@ -60,6 +60,8 @@ const SECTIONS: &[Section] = &[
     ("Search", |out, cx| {
         let [indexes, documents, failures] = cx.node.searches.indexes.totals();
         out.field("search_number_of_indexes", indexes);
+        let building = cx.node.searches.indexes.building(cx.command.keys.store());
+        out.field("search_number_of_active_indexes_indexing", building);
         out.field("search_total_num_docs_in_indexes", documents);
         out.field("search_errors_indexing_failures", failures);
     }),

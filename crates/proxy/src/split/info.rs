@@ -140,7 +140,7 @@ fn join(section: &str, name: &str, values: &[&str]) -> String {
         _ if GREATEST.contains(&name) => f64::max,
         _ if LEAST.contains(&name) => f64::min,
         _ if name.ends_with("_ratio") || name.ends_with("_perc") => f64::max,
-        _ if name == "search_number_of_indexes" => f64::max,
+        _ if name.starts_with("search_number_of_") => f64::max,
         "Clients" | "Memory" | "Persistence" | "Stats" | "CPU" | "Search" => add,
         "Commandstats" | "Errorstats" | "Keyspace" | "Keysizes" | "Threads" => {
             return join_pairs(values, add);

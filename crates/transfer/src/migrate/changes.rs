@@ -126,7 +126,11 @@ pub(super) fn of_command<'a>(args: &Args<'a>) -> Vec<Change<'a>> {
         ("function", _) => vec![Change::Definitions],
         // Redis tells its replicas of indexes in commands of its own. Only a drop can delete keys.
         _ if is_search(words[0], b"") => {
-            let may_delete = is_search(words[0], b"DROP") || is_search(words[0], b"_DROP");
+            // The older FT.DROP deletes the documents by default.
+            let may_delete = match is_search(words[0], b"DROPINDEX") {
+                true => words.iter().skip(2).any(|word| word.eq_ignore_ascii_case(b"DD")),
+                false => is_search(words[0], b"DROP"),
+            };
             [Change::Definitions].into_iter().chain(may_delete.then_some(Change::All)).collect()
         }
         ("del" | "unlink", keys) => {
@@ -167,11 +171,14 @@ pub(super) fn of_command<'a>(args: &Args<'a>) -> Vec<Change<'a>> {
     }
 }
 
-/// Whether a command's name begins with `FT.` and then with `start`.
+/// Whether a command's name begins with `FT.` and then with `start`. Internal commands have an underscore before either part.
 fn is_search(name: &[u8], start: &[u8]) -> bool {
-    let rest = name.split_at_checked(3).filter(|(module, _)| module.eq_ignore_ascii_case(b"FT."));
-    rest.and_then(|(_, rest)| rest.get(..start.len()))
-        .is_some_and(|it| it.eq_ignore_ascii_case(start))
+    fn after<'n>(name: &'n [u8], start: &[u8]) -> Option<&'n [u8]> {
+        let (first, rest) =
+            name.strip_prefix(b"_").unwrap_or(name).split_at_checked(start.len())?;
+        first.eq_ignore_ascii_case(start).then_some(rest)
+    }
+    after(name, b"FT.").and_then(|rest| after(rest, start)).is_some()
 }
 
 /// `words`: `pmessage`, the pattern, `__keyevent@<db>__:<event>`, and the key. Also returns the name of the event.
@@ -278,6 +285,10 @@ mod tests {
                 "h: HPERSIST h FIELDS 1 f",
             ),
             ("SWAPDB 0 1", "All"),
+            ("FT._CREATEIFNX i SCHEMA t TAG", "Definitions"),
+            ("FT.DROPINDEX dd", "Definitions"),
+            ("_FT._DROPINDEXIFX i dd", "Definitions, All"),
+            ("ft.drop i", "Definitions, All"),
         ] {
             assert_eq!(changes(line), expect, "{line}");
         }

@@ -1,6 +1,6 @@
-//! Copies the definitions of search indexes. A server has no command that returns a definition, so FT.INFO is read back.
+//! Copies the definitions and aliases of search indexes. A server has no command that returns a definition, so FT.INFO is read back.
 //!
-//! Source of the form of that reply: the page FT.INFO of Redis' manual.
+//! Source of the form of that reply: the page FT.INFO of Redis' manual. By its page FT.ALIASLIST, only Redis 8.10 and later list aliases.
 //!
 //! Invariants
 //! - An index is copied with all options that FT.INFO shows, or is left out with the reason.
@@ -24,51 +24,124 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("indexes_all", "false"),
 ];
 
-type Words = Vec<Vec<u8>>;
-/// By database and name: the words of FT.CREATE after the name, or the reason why the instance cannot have the index.
-type Definitions = BTreeMap<(u16, Vec<u8>), Result<Words, String>>;
+/// In the refusal of FT.CREATE.
+const EXISTS: &str = "already exists";
 
-/// Remembers which indexes of the instance are copies. It outlives a session.
+type Words = Vec<Vec<u8>>;
+/// A database, and a name in that database.
+type Place = (u16, Vec<u8>);
+
+/// The indexes of a server.
+#[derive(Debug, Default)]
+pub(super) struct Listing {
+    /// The words of FT.CREATE after the name, or the reason why the instance cannot have the index.
+    definitions: BTreeMap<Place, Result<Words, String>>,
+    /// The name of the index of each alias.
+    aliases: BTreeMap<Place, Vec<u8>>,
+    /// The server has no FT.ALIASLIST.
+    hides_aliases: bool,
+}
+
+/// Remembers which indexes and aliases of the instance are copies. This value outlives a session.
 #[derive(Debug, Default)]
 pub(super) struct Indexes {
-    copied: Definitions,
+    copied: Listing,
 }
 
 impl Indexes {
-    /// Creates, replaces and removes indexes on all masters. Returns a warning if an index is left out.
+    /// Creates, replaces and removes indexes and aliases on all masters. Returns a warning if an index or an alias is left out.
     pub(super) fn copy(
         &mut self,
         from: &mut Side,
         to: &mut Side,
         filter: &KeyFilter,
     ) -> Result<Option<String>, String> {
-        let (mut wanted, mut refused) = (list(from, filter)?, Definitions::new());
+        let mut wanted = list(from, filter)?;
         for master in &mut to.masters {
-            for (db, name) in self.copied.keys().filter(|it| !wanted.contains_key(*it)) {
-                if master.select(*db)? {
-                    call(master, &[b"FT.DROPINDEX", name])?;
-                }
-            }
-            for (place, definition) in &wanted {
-                let (Ok(words), copied) = (definition, self.copied.get(place)) else { continue };
-                let replaces = copied.map_or(filter.is_all(), |copied| copied != definition);
-                let refusal = create(master, place, words, replaces)?
-                    .filter(|why| copied.is_none() || !why.contains("already exists"));
-                refused.extend(refusal.map(|why| (place.clone(), Err(why))));
-            }
+            self.remove_unwanted(master, &wanted)?;
+            self.copy_definitions(master, &mut wanted, filter)?;
         }
-        wanted.append(&mut refused);
-        let warning = warning(&wanted);
-        wanted.retain(|_, definition| definition.is_ok());
+        for master in &mut to.masters {
+            self.copy_aliases(master, &mut wanted, filter)?;
+        }
+        let warning = wanted.left_out();
+        wanted.definitions.retain(|_, definition| definition.is_ok());
         self.copied = wanted;
         Ok(warning)
     }
+
+    fn remove_unwanted(&self, master: &mut Master, wanted: &Listing) -> Result<(), String> {
+        let Listing { definitions, aliases, .. } = &self.copied;
+        let aliases = aliases.keys().filter(|it| !wanted.aliases.contains_key(*it));
+        let indexes = definitions.keys().filter(|it| !wanted.definitions.contains_key(*it));
+        let commands =
+            aliases.map(|it| ("FT.ALIASDEL", it)).chain(indexes.map(|it| ("FT.DROPINDEX", it)));
+        for (command, (db, name)) in commands {
+            if master.select(*db)? {
+                call(master, &[command.as_bytes(), name])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes each refusal in `wanted`.
+    fn copy_definitions(
+        &self,
+        master: &mut Master,
+        wanted: &mut Listing,
+        filter: &KeyFilter,
+    ) -> Result<(), String> {
+        for (place, definition) in &mut wanted.definitions {
+            let (Ok(words), copied) = (&*definition, self.copied.definitions.get(place)) else {
+                continue;
+            };
+            let replaces = copied.map_or(filter.is_all(), |copied| copied != definition);
+            let refusal = create(master, place, words, replaces)?;
+            if let Some(why) = refusal.filter(|why| copied.is_none() || !why.contains(EXISTS)) {
+                *definition = Err(why);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets all aliases again, because a replaced index has lost its aliases. Notes each refusal in `wanted`.
+    fn copy_aliases(
+        &self,
+        master: &mut Master,
+        wanted: &mut Listing,
+        filter: &KeyFilter,
+    ) -> Result<(), String> {
+        let Listing { definitions, aliases, .. } = wanted;
+        aliases
+            .retain(|(db, _), index| matches!(definitions.get(&(*db, index.clone())), Some(Ok(_))));
+        for (place, index) in aliases.clone() {
+            let replaces = filter.is_all() || self.copied.aliases.contains_key(&place);
+            let command = if replaces { "FT.ALIASUPDATE" } else { "FT.ALIASADD" };
+            master.select(place.0)?;
+            if let Response::Error(why) = call(master, &[command.as_bytes(), &place.1, &index])? {
+                aliases.remove(&place);
+                definitions.insert(place, Err(why));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a master is still building an index. Queries would wait for that index.
+pub(super) fn are_building(instance: &mut Side) -> Result<bool, String> {
+    for master in &mut instance.masters {
+        let text = master.connection.ask(&["INFO", "search"]).map_err(at(&master.address))?;
+        if Info::from(text.concat()).number("search_number_of_active_indexes_indexing") > Some(0) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the master's refusal.
 fn create(
     master: &mut Master,
-    (db, name): &(u16, Vec<u8>),
+    (db, name): &Place,
     words: &Words,
     replaces: bool,
 ) -> Result<Option<String>, String> {
@@ -90,8 +163,8 @@ fn call(master: &mut Master, words: &[&[u8]]) -> Result<Response, String> {
 }
 
 /// The indexes of the first master that has slots.
-pub(super) fn list(side: &mut Side, filter: &KeyFilter) -> Result<Definitions, String> {
-    let (mut dbs, mut all) = (side.dbs(), Definitions::new());
+pub(super) fn list(side: &mut Side, filter: &KeyFilter) -> Result<Listing, String> {
+    let (mut dbs, mut all) = (side.dbs(), Listing::default());
     dbs.insert(0);
     let Some(master) = side.masters.iter_mut().find(|it| !it.slots.is_empty()) else {
         return Ok(all);
@@ -100,25 +173,38 @@ pub(super) fn list(side: &mut Side, filter: &KeyFilter) -> Result<Definitions, S
         master.select(db)?;
         let names = match call(master, &[b"FT._LIST"])? {
             Response::Array(names) => names,
-            // A passing error, such as BUSY, must not look like a server without indexes.
-            Response::Error(why) if !why.starts_with("ERR") && !why.starts_with("NOPERM") => {
-                return Err(at(&master.address)(why));
-            }
+            Response::Error(why) if is_passing(&why) => return Err(at(&master.address)(why)),
             Response::Error(why) if has_search(master) => {
-                all.insert((db, b"all".to_vec()), Err(why));
+                all.definitions.insert((db, b"all".to_vec()), Err(why));
                 break;
             }
             _ => break,
         };
+        // Redis lists the indexes of database 0 in every database.
+        if db != 0 && master.info.field("pollux_version").is_none() {
+            break;
+        }
         for name in names.iter().filter_map(Response::as_bytes).take(search::DEFINITIONS_MAX) {
             let info = call(master, &[b"FT.INFO", name])?;
-            // Redis lists the indexes of database 0 in every database.
-            if db == 0 || master.info.field("pollux_version").is_some() {
-                all.insert((db, name.to_vec()), definition(&info));
+            all.definitions.insert((db, name.to_vec()), definition(&info));
+            if matches!(info, Response::Error(_)) {
+                continue;
             }
+            let aliases = match call(master, &[b"FT.ALIASLIST", name])? {
+                Response::Error(why) if is_passing(&why) => return Err(at(&master.address)(why)),
+                reply => texts(&reply),
+            };
+            all.hides_aliases |= aliases.is_none();
+            let aliases = aliases.into_iter().flatten().take(search::DEFINITIONS_MAX);
+            all.aliases.extend(aliases.map(|alias| ((db, alias), name.to_vec())));
         }
     }
     Ok(all)
+}
+
+/// A passing error, such as BUSY, must not look like a server without indexes or aliases.
+fn is_passing(error: &str) -> bool {
+    !error.starts_with("ERR") && !error.starts_with("NOPERM")
 }
 
 fn has_search(master: &Master) -> bool {
@@ -128,17 +214,32 @@ fn has_search(master: &Master) -> bool {
         .any(|(name, it)| name == "module" && Info::part(it, "name") == Some("search"))
 }
 
-/// Names the first index that is left out.
-pub(super) fn warning(definitions: &Definitions) -> Option<String> {
-    let mut refused =
-        definitions.iter().filter_map(|((_, name), it)| Some((name, it.as_ref().err()?)));
-    let (name, why) = refused.next()?;
-    let others = match refused.count() {
-        0 => String::new(),
-        count => format!(" and {count} more"),
-    };
-    let (name, why) = (String::from_utf8_lossy(name), shortened(why));
-    Some(format!("search indexes that are not copied: {name:.60} ({why}){others}"))
+impl Listing {
+    /// The warnings of the check before a migration.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        let copied = (!self.definitions.is_empty()).then_some(
+            "search indexes are copied until the cutover, and later changes do not go back",
+        );
+        let aliases = self.hides_aliases.then_some(
+            "the old server has no FT.ALIASLIST: add the aliases of its search indexes again after the cutover",
+        );
+        self.left_out()
+            .into_iter()
+            .chain([copied, aliases].into_iter().flatten().map(str::to_owned))
+    }
+
+    /// Names the first index or alias that is left out.
+    fn left_out(&self) -> Option<String> {
+        let all = self.definitions.iter();
+        let mut refused = all.filter_map(|((_, name), it)| Some((name, it.as_ref().err()?)));
+        let (name, why) = refused.next()?;
+        let others = match refused.count() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        let (name, why) = (String::from_utf8_lossy(name), shortened(why));
+        Some(format!("search indexes that are not copied: {name:.60} ({why}){others}"))
+    }
 }
 
 fn definition(info: &Response) -> Result<Words, String> {

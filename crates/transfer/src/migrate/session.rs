@@ -33,7 +33,7 @@ use super::side::Master;
 use super::snapshot::Snapshots;
 use super::source::Link;
 use super::value::Difference;
-use super::{Halt, Key, aside, libraries};
+use super::{Halt, Key, aside, indexes, libraries};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Writers that a user has stopped must be silent for this long.
@@ -165,6 +165,9 @@ impl<'s, 'o> Session<'s, 'o> {
             true => self.evicted_before = self.copier.to.evicted(),
             false => self.compare(true)?,
         }
+        if !self.order().is_cut_over {
+            self.await_indexes()?;
+        }
         for _ in 0..LAST_ROUND_TRIES {
             let begun = Instant::now();
             self.settle()?;
@@ -178,6 +181,19 @@ impl<'s, 'o> Session<'s, 'o> {
                 tracing::info!(why, "the way back will begin with a scan");
             }
         }
+        Ok(())
+    }
+
+    /// Follows the old server until the instance can answer queries. The writers still run.
+    fn await_indexes(&mut self) -> Result<(), Halt> {
+        self.context.copy_definitions(&mut self.copier.from, &mut self.copier.to)?;
+        while indexes::are_building(&mut self.copier.to)? {
+            self.context.progress.warning = Some("search indexes are being built".to_owned());
+            if !self.step()? {
+                thread::sleep(ROUND_MIN);
+            }
+        }
+        self.context.progress.warning = None;
         Ok(())
     }
 

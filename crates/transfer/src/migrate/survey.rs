@@ -78,12 +78,7 @@ pub(crate) fn survey(
         check_use(master, &mut survey.plan.warnings).map_err(at(&address))?;
     }
     survey.plan.warnings.extend(check_selection(&mut side, &options.filter)?);
-    let indexes = indexes::list(&mut side, &options.filter)?;
-    survey.plan.warnings.extend(indexes::warning(&indexes));
-    if !indexes.is_empty() {
-        let text = "search indexes are copied until the cutover, but their aliases are not, and later changes do not go back";
-        survey.plan.warnings.push(text.to_owned());
-    }
+    survey.plan.warnings.extend(indexes::list(&mut side, &options.filter)?.warnings());
     read_settings(&mut side.masters[0].connection, &mut survey)?;
     cost::describe(&mut side, options, &mut survey.plan)?;
     check_instance(instance, &mut side, &options.filter, &mut survey)?;

@@ -237,11 +237,26 @@ pub(super) fn delete_alias(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResu
     Ok(())
 }
 
+/// `FT.ALIASLIST index`. As in Redis, an alias does not stand for its index here.
+pub(super) fn list_aliases(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let (index, _) = open(cx, args, args.key(1))?;
+    if index != args.key(1) {
+        return Err(UNKNOWN_INDEX.into());
+    }
+    send_names(cx, Some(&index));
+    Ok(())
+}
+
 /// `FT._LIST`
 pub(super) fn list(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    send_names(cx, None);
+    Ok(())
+}
+
+/// Answers with the aliases of `target`, or else with the indexes.
+fn send_names(cx: &mut NodeContext<'_>, target: Option<&[u8]>) {
     let all = cx.command.keys.store().db(cx.command.keys.db()).indexes().iter();
-    let names = Vec::from_iter(all.filter(|(_, it)| Definition::alias_target(&it.bytes).is_none()));
+    let names = Vec::from_iter(all.filter(|(_, it)| Definition::alias_target(&it.bytes) == target));
     cx.command.reply.set(names.len());
     names.into_iter().for_each(|(name, _)| cx.command.reply.bulk(name));
-    Ok(())
 }

@@ -322,12 +322,14 @@ fn a_new_instance_takes_users_settings_and_functions_over_tls() {
 /// No free server has the modules of Redis, so `pollux server` is the old server.
 #[test]
 fn documents_filters_and_indexes_move_to_shards_and_back() {
-    const READS: [&str; 5] = [
+    const READS: [&str; 7] = [
         "JSON.MGET doc:1 doc:2 doc:3 $",
         "BF.SCANDUMP seen 1",
         "BF.CARD seen",
         "FT.SEARCH i @n:[2,9]",
         "FT._LIST",
+        "FT.ALIASLIST i",
+        "FT.ALIASLIST near",
     ];
     let dir = tempfile::tempdir().unwrap();
     let server = crate::server::Server::start(dir.path(), &["--repl-diskless-sync-delay", "0"]);
@@ -353,12 +355,15 @@ fn documents_filters_and_indexes_move_to_shards_and_back() {
         old,
         "FT.CREATE near SCHEMA v VECTOR HNSW 8 TYPE INT8 DIM 2 DISTANCE_METRIC IP EF_RUNTIME 321",
     );
+    send(old, "FT.ALIASADD kept i; FT.ALIASADD moved i; FT.ALIASADD deleted near");
     site.run_line(&format!("migrate start default --from redis://{old}"));
     assert!(text(new, "FT.INFO near").contains("ef_runtime 321"));
-    assert_eq!(text(new, "FT.SEARCH i @l:[1,1] NOCONTENT"), "1 doc:1");
+    assert_eq!(text(new, "FT.SEARCH kept @l:[1,1] NOCONTENT"), "1 doc:1");
     send(old, "FT.ALTER i SCHEMA ADD $.n AS n NUMERIC; FT.DROPINDEX dropped");
+    send(old, "FT.ALIASUPDATE moved near; FT.ALIASDEL deleted");
     change(old, 2);
     switch("cutover");
+    assert_eq!(text(new, "FT.ALIASLIST near"), "moved");
     change(new, 3);
     switch("back");
     assert_eq!(text(old, "FT.SEARCH i @n:[2,9] NOCONTENT"), "2 doc:2 doc:3");
