@@ -83,7 +83,7 @@ pub(crate) fn log_tail_bytes(keys: &Keyspace) -> u64 {
 
 /// [`not_counted`] less [`log_tail_bytes`].
 pub(crate) fn not_counted_without_log(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
-    let snapshot = keys.store().bytes_kept_for_snapshot() + store::indexes::held_bytes();
+    let snapshot = keys.store().bytes_kept_for_snapshot() + keys.store().bytes_of_queries();
     let waiting =
         front.replica_buffers() + keys.open_bytes() + snapshot + net::thread_buffer_bytes();
     // An eviction adds a stamp. The config servers bound the stamps, by shutting out a region that is away.

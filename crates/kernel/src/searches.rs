@@ -19,6 +19,7 @@ use base::Awake;
 use net::Token;
 use search::{Cursors, Indexes, Key, Reader, Rows};
 use store::Graveyard;
+use store::indexes::QueryMemory;
 pub(crate) use threads::Task;
 use threads::Threads;
 use wire::resp::reply::ErrorReply;
@@ -60,6 +61,7 @@ pub(crate) struct Wait {
     pub(crate) is_repeated: bool,
     pub(crate) stage: Stage,
     pub(crate) graveyard: Graveyard,
+    pub(crate) memory: QueryMemory,
 }
 
 #[derive(Debug, Default)]
@@ -115,16 +117,18 @@ impl Searches {
     }
 
     /// The clients whose commands can go on, in the order of their turns.
-    pub(crate) fn ready(&self, now: Awake) -> Vec<Token> {
+    pub(crate) fn ready(&self, env: &Environment, now: Awake) -> Vec<Token> {
         let selecting = self.waits.values().filter(|wait| wait.is_selecting());
         let frozen = Vec::from_iter(selecting.map(|wait| wait.index));
         let can_go_on = |wait: &Wait| match &wait.stage {
+            // The deletion has no timeout.
+            Stage::Deleting(_) => !env.holds.hold_writes(),
+            _ if now >= wait.until => true,
             Stage::Begin => !frozen.contains(&wait.index),
             Stage::Selecting(task) | Stage::Answering(task) => task.is_done(),
-            Stage::Reading(_) | Stage::Deleting(_) | Stage::Answered(..) => true,
+            Stage::Reading(_) | Stage::Answered(..) => true,
         };
-        let mut ready =
-            Vec::from_iter(self.waits.iter().filter(|(_, it)| now >= it.until || can_go_on(it)));
+        let mut ready = Vec::from_iter(self.waits.iter().filter(|(_, wait)| can_go_on(wait)));
         ready.sort_by_key(|(_, wait)| wait.parked_at);
         ready.into_iter().map(|(token, _)| *token).collect()
     }
@@ -145,7 +149,7 @@ impl Searches {
                 self.rest = has_work(self, keys).then_some(Duration::ZERO);
             }
         }
-        if !self.waits.is_empty() && !self.ready(begin).is_empty() {
+        if !self.waits.is_empty() && !self.ready(env, begin).is_empty() {
             self.rest = Some(Duration::ZERO);
         }
     }

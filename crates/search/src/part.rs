@@ -42,7 +42,7 @@ impl Part {
         }
     }
 
-    /// The sum of the counts of words in the parts of the round before a query with scores.
+    /// Adds up the word counts of all shards. Each shard needs that sum to score its hits.
     pub fn counts(parts: &[Part]) -> Counts {
         Counts::sum(&Vec::from_iter(
             parts.iter().flat_map(|part| &part.rows).map(|row| &row.key[..]),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use base::UnixMs;
 use base::number::parse_double;
-use store::indexes::{Held, Lost, View};
+use store::indexes::{Lost, View};
 use store::{Db, Entry};
 
 use crate::index::{Halt, Hit, Index, Order, Selection};
@@ -40,7 +40,6 @@ pub struct Reader {
     part: Part,
     /// Of the rows in `best` and in `part`.
     bytes: usize,
-    held: Held,
 }
 
 /// The end of a slice.
@@ -96,7 +95,6 @@ impl Reader {
             best: BinaryHeap::new(),
             part: Part { grouping, nearest, ..Part::empty(resolved, index) },
             bytes: 0,
-            held: Held::default(),
         })
     }
 
@@ -113,7 +111,6 @@ impl Reader {
         self.part.rows = Vec::from_iter(counts);
         self.part.rows.reserve(selected.hits.len().min(self.kept().unwrap_or(usize::MAX)));
         (self.part.total, self.hits) = (selected.total, selected.hits);
-        self.held.set(self.own_bytes());
         Ok(())
     }
 
@@ -143,7 +140,6 @@ impl Reader {
             if work >= WORK_PER_LOOK {
                 work = 0;
                 if is_over() {
-                    self.held.set(self.own_bytes());
                     return Ok(Progress::Unfinished);
                 }
             }
@@ -178,11 +174,8 @@ impl Reader {
 
     /// About the memory that this reader holds, with its view.
     pub fn bytes(&self) -> usize {
-        self.own_bytes() + self.view.as_ref().map_or(0, View::kept_bytes)
-    }
-
-    fn own_bytes(&self) -> usize {
         self.bytes
+            + self.view.as_ref().map_or(0, View::kept_bytes)
             + (self.part.rows.capacity() + self.best.capacity()) * size_of::<Row>()
             + self.hits.capacity() * size_of::<Hit>()
     }

@@ -7,7 +7,7 @@
 //! - After [`Store::watch`], each change of a key with one of the prefixes is noted until the key is taken.
 //! - A key is noted before the key changes, so each [`View`] can keep the old value.
 
-mod held;
+mod query_memory;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use wire::effect::{Aspect, Effect, Scope};
 
 use crate::Store;
-pub use held::{Held, held_bytes};
+pub(crate) use query_memory::Queries;
+pub use query_memory::QueryMemory;
 pub use view::{Lost, View};
 
 static SERIALS: AtomicU64 = AtomicU64::new(1);
@@ -72,8 +73,25 @@ impl Store {
     }
 
     /// The present hashes and documents with the prefixes of an index. A value above `value_bytes_max` is lost when it changes.
-    pub fn view(&mut self, db: u16, name: &[u8], value_bytes_max: usize) -> Option<View> {
-        Some(self.dbs[usize::from(db)].indexes.get_mut(name)?.views.open(value_bytes_max))
+    pub fn view(
+        &mut self,
+        db: u16,
+        name: &[u8],
+        value_bytes_max: usize,
+        memory: QueryMemory,
+    ) -> Option<View> {
+        Some(self.dbs[usize::from(db)].indexes.get_mut(name)?.views.open(value_bytes_max, memory))
+    }
+
+    /// Begins to measure the memory of a query.
+    pub fn query_memory(&mut self) -> QueryMemory {
+        self.queries.open(self.env.graveyard.clone())
+    }
+
+    /// The memory of all running queries.
+    #[inline]
+    pub fn bytes_of_queries(&self) -> usize {
+        self.queries.bytes()
     }
 
     /// Removes one noted key.

@@ -164,11 +164,15 @@ pub use frees::frees_of_this_thread;
 
 /// Adds what a thread has counted to the sums that others read.
 fn tell(bytes: i64) {
-    PROCESS.fetch_add(bytes, Ordering::Relaxed);
     let followed = FOLLOWED.try_with(Cell::get).unwrap_or(ptr::null());
     // SAFETY: `follow` has a reference to this sum, and takes the pointer away before that ends.
-    if let Some(sum) = unsafe { followed.as_ref() } {
-        sum.fetch_add(bytes, Ordering::Relaxed);
+    let Some(sum) = (unsafe { followed.as_ref() }) else {
+        PROCESS.fetch_add(bytes, Ordering::Relaxed);
+        return;
+    };
+    // Eviction subtracts the sum from the process' counter. In this order, that difference is never too large.
+    for counter in if bytes > 0 { [sum, &PROCESS] } else { [&PROCESS, sum] } {
+        counter.fetch_add(bytes, Ordering::Release);
     }
 }
 

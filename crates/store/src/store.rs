@@ -13,6 +13,7 @@ use crate::db::Db;
 use crate::dict::Entry;
 use crate::environment::Environment;
 use crate::graveyard::Graveyard;
+use crate::indexes::Queries;
 use crate::indexes::note_key;
 use crate::libraries::Libraries;
 use crate::load::Batch;
@@ -38,6 +39,7 @@ pub struct Store {
     pub(crate) libraries: Libraries,
     /// See [`Store::indexes_version`].
     pub(crate) indexes_version: u64,
+    pub(crate) queries: Queries,
     /// Each database has a copy.
     grouping: Grouping,
     /// Group of slots whose tables [`Store::step`] looks at next.
@@ -65,6 +67,7 @@ impl Store {
             env,
             libraries,
             indexes_version: 0,
+            queries: Queries::default(),
             grouping: Grouping::NONE,
             step_group: 0,
         };

@@ -100,6 +100,7 @@ fn begin_wait(cx: &mut NodeContext<'_>, index: u64, timeout_ms: Option<u64>) -> 
             is_repeated: false,
             stage: Stage::Begin,
             graveyard: cx.command.keys.store().graveyard().clone(),
+            memory: cx.command.keys.store_mut().query_memory(),
         }
     });
     if std::mem::replace(&mut wait.index, index) != index {
@@ -122,9 +123,12 @@ fn park(cx: &mut NodeContext<'_>, mut wait: Wait) -> Stop {
 /// Hands a step to a thread.
 fn hand_over(
     cx: &mut NodeContext<'_>,
+    wait: &Wait,
     step: impl FnOnce(IsOver<'_>) -> Result<Stage, ErrorReply> + Send + 'static,
 ) -> Result<Task<Result<Stage, ErrorReply>>, ErrorReply> {
-    let task = cx.node.searches.threads.start(cx.node.front.net.wake_handle(), step);
+    let (wake, memory) = (cx.node.front.net.wake_handle(), wait.memory.clone());
+    let task =
+        cx.node.searches.threads.start(wake, move |is_over| memory.measure(|| step(is_over)));
     task.map_err(|why| format!("ERR a thread of search cannot start: {why}").into())
 }
 

@@ -129,8 +129,12 @@ impl Eviction {
 
 /// Used memory, minus the memory that causes no eviction. The order of the reads keeps memory freed in between from counting.
 fn counted(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
+    let queries = keys.store().bytes_of_queries();
     let not_counted = not_counted(env, front, keys);
-    memory::used_bytes().saturating_sub(not_counted)
+    let used = memory::used_bytes();
+    // The thread of a query may have allocated in between.
+    let growth = keys.store().bytes_of_queries().saturating_sub(queries);
+    used.saturating_sub(not_counted + growth as u64)
 }
 
 /// Bytes of removed values that are not freed yet. They must not cause more evictions.

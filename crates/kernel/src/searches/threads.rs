@@ -28,7 +28,8 @@ pub(crate) struct Task<T> {
 }
 
 impl Threads {
-    /// `wake` is used when the result is there. By then, `work` has dropped all that it has not put into the result.
+    /// Runs `work` in a thread, and then wakes the executor.
+    /// `work` has released its index before the result can be taken, unless the result holds that index.
     pub(crate) fn start<T: Send + 'static>(
         &mut self,
         wake: Wake,

@@ -74,6 +74,72 @@ fn documents_are_deleted_in_slices_that_reach_a_replica() {
 }
 
 #[test]
+fn a_deletion_of_documents_rests_while_writes_are_held() {
+    let dir = tempfile::tempdir().unwrap();
+    with_node(dir.path(), |address, client| {
+        let (mut other, mut has_met_hold) = (connect(address), false);
+        let turns = |other: &mut Client| field(other, "stats", "eventloop_cycles").parse::<u64>();
+        while !has_met_hold {
+            fill(client);
+            let reply = beside(client, "FT.DROPINDEX i DD", || {
+                if has_met_hold {
+                    return;
+                }
+                ask(&mut other, "CLIENT PAUSE 60000 WRITE");
+                if let Integer(left @ 1..20_000) = other.say("DBSIZE") {
+                    let before = turns(&mut other).unwrap();
+                    assert_eq!(ask(&mut other, "XREAD BLOCK 100 STREAMS none $"), "*-1\r\n");
+                    assert!(turns(&mut other).unwrap() - before < 200, "the executor spins");
+                    assert_eq!(other.say("DBSIZE"), Integer(left));
+                    has_met_hold = true;
+                }
+                ask(&mut other, "CLIENT UNPAUSE");
+            });
+            assert_eq!(reply, "+OK\r\n");
+        }
+    });
+}
+
+#[test]
+fn the_rows_of_a_running_query_evict_no_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    with_node(dir.path(), |address, client| {
+        fill(client);
+        // The rows take several times the room that is left.
+        let limit = field(client, "memory", "used_memory").parse::<u64>().unwrap() + (2 << 20);
+        let settings = format!("CONFIG SET maxmemory-policy allkeys-random maxmemory {limit}");
+        assert_eq!(ask(client, &settings), "+OK\r\n");
+        let (mut other, mut has_passed_limit) = (connect(address), false);
+        while !has_passed_limit {
+            let query = "FT.AGGREGATE i * LOAD * SORTBY 1 @t MAX 1 TIMEOUT 0";
+            let reply = beside(client, query, || {
+                assert_eq!(ask(&mut other, "SET other 1"), "+OK\r\n");
+                let used = field(&mut other, "memory", "used_memory");
+                has_passed_limit |= used.parse::<u64>().unwrap() > limit;
+            });
+            assert!(reply.starts_with('*'), "{reply}");
+            assert_eq!(field(client, "stats", "evicted_keys"), "0");
+        }
+    });
+}
+
+#[test]
+fn info_counts_an_index_until_its_first_scan_has_ended() {
+    const BUILDING: &str = "search_number_of_active_indexes_indexing";
+    let dir = tempfile::tempdir().unwrap();
+    with_node(dir.path(), |_, client| {
+        fill(client);
+        client.ask_all(&["MULTI", "FT.CREATE new SCHEMA n NUMERIC", "INFO search", "EXEC"]);
+        let [.., replies] = [(); 4].map(|()| client.hear());
+        let Array(replies) = replies else { panic!("{replies:?}") };
+        let info = String::from_utf8_lossy(replies[1].as_bytes().unwrap());
+        assert!(info.contains(&format!("{BUILDING}:1")), "{info}");
+        client.say("FT.SEARCH new * LIMIT 0 0 TIMEOUT 0");
+        assert_eq!(field(client, "search", BUILDING), "0");
+    });
+}
+
+#[test]
 fn a_replica_follows_documents_filters_and_indexes_by_the_commands_of_redis() {
     const CHANGES: &str = r#"JSON.SET K $ {"a":[1,2,3,4],"s":"x","o":{"b.c":1},"n":1}; JSON.ARRINSERT K $.a 1 "y" {};
         JSON.ARRPOP K $.a 0; JSON.ARRTRIM K $.a 1 3; JSON.STRAPPEND K $.s "\"é"; JSON.NUMINCRBY K $..n 1.5;

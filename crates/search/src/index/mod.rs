@@ -193,9 +193,12 @@ impl Index {
 
     pub(crate) fn serve(&mut self, served: Option<Arc<SlotSet>>) {
         self.served = served;
-        let shown = || self.documents.iter().filter(|(_, document)| self.serves(document.slot));
-        let words = shown().map(|(_, document)| u64::from(document.words)).sum();
-        let ids = RoaringBitmap::from_sorted_iter(shown().map(|(id, _)| id as Id));
+        let mut words = 0;
+        let shown = self.documents.iter().filter(|(_, document)| self.serves(document.slot));
+        let ids = RoaringBitmap::from_sorted_iter(shown.map(|(id, document)| {
+            words += u64::from(document.words);
+            id as Id
+        }));
         (self.visible, self.visible_words) = (ids.expect("the ids ascend"), words);
         self.visible_failures = self.failures().count() as u64;
     }

@@ -104,7 +104,8 @@ impl Shards {
         let (request, member) = (&Request::parse(kind, &words).unwrap(), &mut self.0[0]);
         let selection = request.selection(&member.index().schema).unwrap();
         let mut reader = member.select(request, selection);
-        reader.view = member.store.view(0, NAME, kept_bytes_max);
+        let memory = member.store.query_memory();
+        reader.view = member.store.view(0, NAME, kept_bytes_max, memory);
         loop {
             write(self);
             self.settle();

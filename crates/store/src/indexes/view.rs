@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use super::Held;
+use super::QueryMemory;
 use crate::value::Kind;
 use crate::{Db, Entry};
 
@@ -24,11 +24,13 @@ pub struct View(Arc<Mutex<Kept>>);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Lost;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Kept {
     entries: BTreeMap<Box<[u8]>, Result<Entry, Lost>>,
-    held: Held,
+    /// An estimate for `entries`.
+    bytes: usize,
     value_bytes_max: usize,
+    memory: QueryMemory,
 }
 
 #[derive(Debug, Default)]
@@ -50,13 +52,14 @@ impl View {
     }
 
     pub fn kept_bytes(&self) -> usize {
-        lock(&self.0).held.bytes()
+        lock(&self.0).bytes
     }
 }
 
 impl Views {
-    pub(super) fn open(&mut self, value_bytes_max: usize) -> View {
-        let kept = Arc::new(Mutex::new(Kept { value_bytes_max, ..Kept::default() }));
+    pub(super) fn open(&mut self, value_bytes_max: usize, memory: QueryMemory) -> View {
+        let kept = Kept { entries: BTreeMap::new(), bytes: 0, value_bytes_max, memory };
+        let kept = Arc::new(Mutex::new(kept));
         self.0.retain(|view| view.strong_count() > 0);
         self.0.push(Arc::downgrade(&kept));
         View(kept)
@@ -74,12 +77,13 @@ impl Views {
         }
         let (key, bytes) = (entry.key(), entry.heap_bytes(SAMPLES));
         for view in self.0.iter().filter_map(Weak::upgrade) {
-            let mut kept = lock(&view);
-            if !kept.entries.contains_key(key) {
-                let before = kept.held.bytes() + KEY_BYTES + key.len();
-                let fits = bytes <= kept.value_bytes_max && before + bytes <= KEPT_BYTES_MAX;
-                kept.held.set(before + if fits { bytes } else { 0 });
-                kept.entries.insert(key.into(), fits.then(|| entry.copy_as(key)).ok_or(Lost));
+            let Kept { entries, bytes: sum, value_bytes_max, memory } = &mut *lock(&view);
+            if !entries.contains_key(key) {
+                *sum += KEY_BYTES + key.len();
+                let fits = bytes <= *value_bytes_max && *sum + bytes <= KEPT_BYTES_MAX;
+                *sum += if fits { bytes } else { 0 };
+                let copy = || fits.then(|| entry.copy_as(key)).ok_or(Lost);
+                memory.measure(|| entries.insert(key.into(), copy()));
             }
         }
     }

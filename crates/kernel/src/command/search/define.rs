@@ -188,7 +188,11 @@ fn list_documents(
         index.keys().for_each(|key| reply.bulk(key));
         Stage::Answered(out, None)
     };
-    Ok(Some(if is_short { list() } else { Stage::Selecting(hand_over(cx, move |_| Ok(list()))?) }))
+    Ok(Some(if is_short {
+        list()
+    } else {
+        Stage::Selecting(hand_over(cx, wait, move |_| Ok(list()))?)
+    }))
 }
 
 /// One slice. A key that has meanwhile got a value of another type stays.

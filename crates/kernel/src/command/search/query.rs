@@ -7,7 +7,7 @@ use catalog::KeyFlag;
 use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
 use search::{Halt, IsOver, Kind, Part, Progress, Reader, Request, Schema, Status, resolve};
 use store::Graveyard;
-use store::indexes::Held;
+use store::indexes::QueryMemory;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::{
@@ -37,7 +37,7 @@ fn open(
     check_rights(cx, args, &schema, KeyFlag::Access).map(|()| (serial, schema))
 }
 
-/// A command with its index.
+/// A parsed command, and the schema of the index that the command reads.
 struct Query<'q> {
     call: &'q Call<'q>,
     request: &'q Request<'q>,
@@ -73,12 +73,13 @@ pub(super) fn run(cx: &mut NodeContext<'_>, args: &Args<'_>, kind: Kind) -> CmdR
     let (serial, schema) = open(cx, args, request.index)?;
     let (query, mut wait) =
         (Query { call, request, schema }, begin_wait(cx, serial, request.timeout_ms));
+    let memory = wait.memory.clone();
     loop {
         let next = match &mut wait.stage {
             Stage::Selecting(task) | Stage::Answering(task) => collect(task, wait.until)?,
-            Stage::Reading(_) => query.read(cx, &mut wait)?,
+            Stage::Reading(_) => memory.measure(|| query.read(cx, &mut wait))?,
             Stage::Answered(..) => break,
-            Stage::Begin | Stage::Deleting(_) => query.begin(cx, &wait)?,
+            Stage::Begin | Stage::Deleting(_) => memory.measure(|| query.begin(cx, &wait))?,
         };
         let Some(next) = next else { return Err(park(cx, wait)) };
         wait.stage = next;
@@ -128,8 +129,8 @@ impl Query<'_> {
         match reader.select(&index, is_trial, &|| awake_clock() >= until) {
             Ok(()) => Ok(Some(Stage::Reading(reader))),
             Err(Halt::Overtime) if is_trial => {
-                self.keep_values(cx, &mut reader, wait.is_repeated)?;
-                let task = hand_over(cx, move |is_over| {
+                self.keep_values(cx, &mut reader, wait.is_repeated, &wait.memory)?;
+                let task = hand_over(cx, wait, move |is_over| {
                     reader.select(&index, false, is_over)?;
                     Ok(Stage::Reading(reader))
                 });
@@ -156,12 +157,13 @@ impl Query<'_> {
         cx: &mut NodeContext<'_>,
         reader: &mut Reader,
         is_repeated: bool,
+        memory: &QueryMemory,
     ) -> Result<(), ErrorReply> {
         if reader.view.is_none() {
             let (db, store) = (cx.command.keys.db(), cx.command.keys.store_mut());
             let name = resolve(store.db(db), self.request.index)?.name.to_vec();
             let bytes_max = if is_repeated { usize::MAX } else { KEPT_VALUE_BYTES_MAX };
-            reader.view = store.view(db, &name, bytes_max);
+            reader.view = store.view(db, &name, bytes_max, memory.clone());
         }
         Ok(())
     }
@@ -177,7 +179,7 @@ impl Query<'_> {
                 return self.answer(cx, Input::Hits(reader), wait).map(Some);
             }
             _ if awake_clock() >= wait.until => return Err(search::TIMEOUT.into()),
-            Progress::Unfinished => self.keep_values(cx, reader, wait.is_repeated)?,
+            Progress::Unfinished => self.keep_values(cx, reader, wait.is_repeated, &wait.memory)?,
             Progress::Outdated => {
                 wait.is_repeated = true;
                 wait.restart();
@@ -200,7 +202,7 @@ impl Query<'_> {
         let bytes = match &input {
             Input::Info(_) => 0,
             Input::Hits(reader) => reader.bytes(),
-            // A row takes more memory than its bytes.
+            // Decoded rows take about four times the memory of their message.
             Input::Parts(parts) => parts.iter().map(|part| 4 * part.len()).sum(),
         };
         // Even few rows can take long in the expressions of an aggregation.
@@ -210,10 +212,7 @@ impl Query<'_> {
             return Ok(answer.make(self.request, input, &|| awake_clock() >= until)?);
         }
         let words = Vec::from_iter(self.call.words.iter().map(|word| word.to_vec()));
-        let task = hand_over(cx, move |is_over| {
-            // The rows, and about as much again for the steps and the reply.
-            let mut held = Held::default();
-            held.set(2 * bytes);
+        let task = hand_over(cx, wait, move |is_over| {
             let words = Vec::from_iter(words.iter().map(Vec::as_slice));
             answer.make(&Request::parse(answer.kind, &words)?, input, is_over)
         });
