@@ -111,6 +111,8 @@ pub struct SeenHost {
     pub place: Place,
     /// Arrival of the newest report.
     pub at: Tick,
+    /// The revision of the orders that the agent held when it sent that report.
+    pub revision: u64,
     /// What its processes show to others.
     pub certificates: Vec<CertificateStatus>,
     pub vips: Option<Vips>,
@@ -269,6 +271,7 @@ impl Observed {
             agent: report.agent.clone(),
             place: report.place.clone(),
             at: now,
+            revision: report.revision,
             certificates: report.certificates.clone(),
             vips: report.vips.clone(),
             nodes: report

@@ -49,6 +49,13 @@ pub(super) const MISTAKES: &[Mistake] = &[
     },
     Mistake {
         check: Check::Decisions,
+        what: "a late report passes for an older copy of a disk",
+        file: "cluster/src/mastership/plan.rs",
+        right: "seen.revision < desired.revision",
+        wrong: "seen.revision > desired.revision",
+    },
+    Mistake {
+        check: Check::Decisions,
         what: "an empty node may become master, although it held data",
         file: "cluster/src/mastership/failover.rs",
         right: "node.had_data && state.opid == 0",

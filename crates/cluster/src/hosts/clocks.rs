@@ -111,6 +111,7 @@ mod tests {
                 agent: Agent { start: 1, pid: 1, seq: 1, ..Agent::default() },
                 place: Place::default(),
                 at: NOW,
+                revision: 0,
                 certificates: Vec::new(),
                 vips: None,
                 nodes: BTreeMap::new(),

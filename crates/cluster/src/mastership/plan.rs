@@ -147,7 +147,16 @@ fn choose_newest_copy(
     let is_newest = shard.nodes.iter().all(|id| live(id).is_some_and(|it| it.position() <= end));
     let is_enough =
         end >= observed.confirmed.of(shard.id).written || !desired.durability_of(shard).waits();
-    (is_newest && is_enough).then_some(choice)
+    // A late report shows an old position, too. A new leader cannot tell by the report's number, but by its revision.
+    let is_late = |id: &&NodeId| {
+        let host = desired.nodes.get(id).and_then(|node| observed.hosts.get(&node.host));
+        host.is_none_or(|seen| seen.revision < desired.revision)
+    };
+    let verdict = match shard.nodes.iter().find(is_late) {
+        Some(late) => Verdict::Wait(format!("a current report of {late}")),
+        None => choice.verdict,
+    };
+    (is_newest && is_enough).then_some(Choice { verdict, ..choice })
 }
 
 /// Whether a possibly live master can stay master through the promises of its replicas, without a lease from this leader.

@@ -53,6 +53,19 @@ fn a_copy_becomes_master_only_with_the_confirmed_ops() {
 }
 
 #[test]
+fn a_late_report_is_no_proof_of_an_older_copy() {
+    let World { mut desired, observed, now } = world(
+        "shard epoch 3 vacant in-sync node-1\nnode-1 runs 11 waiting at 3-200\nnode-2 runs 21 waiting at 3-300",
+    );
+    let promotes = |desired: &_| {
+        decide(desired, &observed, now).iter().any(|it| matches!(it, Command::Promote { .. }))
+    };
+    assert!(promotes(&desired));
+    desired.revision += 1;
+    assert!(!promotes(&desired));
+}
+
+#[test]
 fn the_status_names_the_missing_ops_and_the_way_out() {
     let text = crate::tell(&world(
         "durability sync\nunserved 1000\nshard epoch 3 vacant in-sync node-1\nnode-1 runs 11 waiting at 3-200",

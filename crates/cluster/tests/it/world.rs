@@ -178,6 +178,7 @@ fn read_host(desired: &mut State, observed: &mut Observed, line: &str, now: Tick
         agent,
         place,
         at,
+        revision: 0,
         certificates,
         vips,
         nodes,
@@ -415,7 +416,7 @@ fn see(desired: &State, observed: &mut Observed, id: NodeId, line: &str, now: Ti
     report.state = (state.nonce > 0).then_some(state);
     let host = desired.nodes[&id].host.clone();
     let seq = observed.hosts.get(&host).map_or(1, |seen| seen.agent.seq + 1);
-    let report = host_report(&host, seq, report);
+    let report = HostReport { revision: desired.revision, ..host_report(&host, seq, report) };
     observed.accept(CLUSTER, desired, &report, seen_at).expect("a good report");
     let seen = observed.nodes.get_mut(&id).expect("just seen");
     seen.answered_at = answered_at;
