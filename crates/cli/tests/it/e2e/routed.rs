@@ -182,7 +182,7 @@ fn a_routed_address_follows_the_master_to_the_other_site() {
 }
 
 #[test]
-fn a_routed_address_is_on_every_host_whose_proxy_serves() {
+fn journey_a_routed_address_is_on_every_host_whose_proxy_serves() {
     let Some(mut sites) = Sites::found("--edition cluster --shards 1 --proxies 2") else { return };
     let first = sites.master();
     sites.expect_on(&[0, 1]);

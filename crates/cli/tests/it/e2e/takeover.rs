@@ -160,7 +160,7 @@ fn zone_b_takes_over_from_a_dead_zone_which_rejoins_when_it_starts_again() {
 }
 
 #[test]
-fn a_zone_that_was_only_cut_off_sets_its_writes_aside_and_follows_zone_b() {
+fn journey_a_zone_that_was_only_cut_off_sets_its_writes_aside_and_follows_zone_b() {
     let Some(mut machines) = two_sites() else { return };
     for host in ZONE_A {
         machines.network.cut(host, B);

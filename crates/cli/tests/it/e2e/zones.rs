@@ -119,7 +119,7 @@ fn masters_change_their_zone_and_no_acknowledged_write_is_lost() {
 }
 
 #[test]
-fn a_throttled_copy_takes_over_only_when_the_loss_is_accepted() {
+fn journey_a_throttled_copy_takes_over_only_when_the_loss_is_accepted() {
     let Some(mut machines) = needs("three hosts", Machines::found(POLLUX)) else { return };
     pollux(&machines, "instance create one --port 6401 --zones a,b --set protected-mode=no")
         .unwrap();

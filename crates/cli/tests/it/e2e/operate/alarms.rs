@@ -32,7 +32,7 @@ fn open(site: &Site) -> Client {
 }
 
 #[test]
-fn faults_raise_the_alarms_that_name_them() {
+fn journey_faults_raise_the_alarms_that_name_them() {
     let site = Site::running(POLLUX, &["--requirepass", "open"]);
     let hook = Webhook::open();
     assert!(site.run_line("alarm list").contains("no alarm is raised"));
