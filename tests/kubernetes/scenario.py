@@ -452,4 +452,5 @@ if __name__ == "__main__":
                 shutil.copy(log, LOGS / "-".join(log.relative_to(scratch).parts))
         with contextlib.suppress(ChildProcessError, IndexError):
             print(kubectl("get pollux"))
-            (LOGS / "status.log").write_text(hosts()[0].execute("pollux status") + hosts()[0].execute("pollux events"))
+            pod = [pod for pod in hosts() if pod.is_ready][0]
+            (LOGS / "status.log").write_text(pod.execute("pollux status") + pod.execute("pollux events"))
