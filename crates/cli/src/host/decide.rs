@@ -90,11 +90,13 @@ pub(super) fn check_server(servers: &ClusterStatus, id: u64, age: Duration) -> R
 }
 
 /// Fails unless each node of the host can be master, and each proxy serves.
+///
+/// A shard without slots does not count. No client needs that shard, and it gets slots only when its copies are in sync.
 pub(super) fn check_copies(status: &Status, name: &str, age: Duration) -> Result<()> {
     let silent_ms = status.hosts.iter().find(|host| host.name == name).and_then(|it| it.silent_ms);
     ensure!(is_fresh(silent_ms, age), "the agent does not report");
     for instance in status.instances.iter().filter(|instance| !instance.deleting) {
-        for shard in &instance.shards {
+        for shard in instance.shards.iter().filter(|shard| !shard.slots.is_empty()) {
             let advice = shard
                 .problem
                 .as_ref()
@@ -148,6 +150,23 @@ mod tests {
         assert!(!founds(empty(1), Some(0)), "two names lead to one host");
         assert!(!founds(Err(GreetingError::Unreachable), Some(0)));
         assert!(!founds(Err(GreetingError::OtherSecret), Some(0)));
+    }
+
+    #[test]
+    fn only_a_shard_with_slots_keeps_a_host_from_being_ready() {
+        let is_ready = |slots: base::SlotSet| {
+            let replica = json!({
+                "id": "node-2", "role": "replica", "host": "b", "opid": 0, "lag_ops": 0, "lag_ms": 0, "in_sync": false,
+                "state": StateWord::Starting,
+            });
+            let shards = json!([{"id": "shard-3", "epoch": 1, "slots": slots, "nodes": [replica]}]);
+            let shop =
+                json!({"name": "shop", "edition": "cluster", "endpoint": "", "shards": shards});
+            let status = json!({"instances": [shop], "hosts": [{"name": "b", "silent_ms": 0}]});
+            check_copies(&from_value(status).unwrap(), "b", Duration::from_secs(1)).is_ok()
+        };
+        assert!(is_ready(base::SlotSet::default()));
+        assert!(!is_ready(base::SlotSet::all()));
     }
 
     #[test]

@@ -147,7 +147,7 @@ fn choose_newest_copy(
     let is_newest = shard.nodes.iter().all(|id| live(id).is_some_and(|it| it.position() <= end));
     let is_enough =
         end >= observed.confirmed.of(shard.id).written || !desired.durability_of(shard).waits();
-    // A late report shows an old position, too. A new leader cannot tell by the report's number, but by its revision.
+    // A delayed report also shows an old position. A new leader recognizes such a report by its old revision.
     let is_late = |id: &&NodeId| {
         let host = desired.nodes.get(id).and_then(|node| observed.hosts.get(&node.host));
         host.is_none_or(|seen| seen.revision < desired.revision)

@@ -83,7 +83,7 @@ pub fn replacement(
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
     let is_gone = |id: &NodeId| {
         desired.nodes.get(id).is_none_or(|node| {
-            observed.nodes.get(id).is_some_and(|seen| seen.lost_data)
+            has_lost_data(observed, node)
                 || observed.host_silent_ms(&node.host, now) >= desired.timing.replace_ms
         })
     };

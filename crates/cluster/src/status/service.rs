@@ -29,6 +29,10 @@ pub(crate) fn problem(
     if is_deleting {
         return shard.problem.clone();
     }
+    // No client needs a shard without slots. The warnings of the scaling report its trouble.
+    if shard.slots.is_empty() && !shard.unsettled {
+        return None;
+    }
     if let Some(problem) = lost::problem(desired, observed, shard) {
         return Some(problem);
     }

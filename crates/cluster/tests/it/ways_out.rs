@@ -509,6 +509,11 @@ fn a_new_shard_that_loses_its_first_master_is_replaced() {
     shop.silent = ["a", "b", "c"].into_iter().find(|name| *name == host).expect("one of them");
     shop.pass(6_000);
     check(&shop.findings(), &format!("the scaling waits for shard-3: host {host} has been silent"));
+    shop.observed.refresh(&shop.state, shop.now);
+    shop.pass(2_000);
+    let shards = status(&shop.state, &shop.observed, shop.now).instances.remove(0).shards;
+    assert_eq!(shards[3].problem, None, "no client needs the new shard");
+    assert!(shards.iter().any(|shard| shard.problem.is_some()), "the host has another master");
     assert!(!shop.take_way_out(), "the host may return");
     shop.lose(&host);
     assert!(shop.take_way_out());
@@ -516,6 +521,23 @@ fn a_new_shard_that_loses_its_first_master_is_replaced() {
     assert_eq!(shop.state.scalings[NAME].parts[&ShardId(4)], 4096);
     assert_eq!(shop.state.timeline_of(&shop.state.instances[NAME]), Some(ShardId(0)));
     assert!(!shop.take_way_out());
+}
+
+#[test]
+fn a_new_shard_is_replaced_if_its_first_master_returns_empty() {
+    let mut shop = Shop::new(&[]);
+    shop.apply(shards(4));
+    promote(&mut shop.state, 3, 7);
+    shop.apply(Command::NoteData { node: NodeId(7) });
+    for (opid, is_replaced) in [(1, false), (0, true)] {
+        shop.told = Box::new(move |node, state| {
+            if node == NodeId(7) {
+                (state["phase"], state["opid"]) = (json!("waiting"), json!(opid));
+            }
+        });
+        shop.pass(100);
+        assert_eq!(shop.take_way_out(), is_replaced, "op {opid}");
+    }
 }
 
 #[test]
