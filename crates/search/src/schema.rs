@@ -61,7 +61,7 @@ impl<'d> Definition<'d> {
     }
 }
 
-#[derive(Debug)]
+#[derive(PartialEq, Debug)]
 pub struct Schema {
     pub is_json: bool,
     /// At least one, which may be empty.
@@ -75,7 +75,7 @@ pub struct Schema {
     pub(crate) fields: Vec<Field>,
 }
 
-#[derive(Debug)]
+#[derive(PartialEq, Debug)]
 pub(crate) struct Field {
     /// The field of a hash, or a JSON path.
     pub(crate) identifier: Vec<u8>,
@@ -85,7 +85,7 @@ pub(crate) struct Field {
     flags: Vec<Flag>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum FieldKind {
     Tag { separator: Option<u8> },
     Text { weight: f64 },
@@ -118,7 +118,7 @@ const FLAGS: [(&str, Flag); 8] = [
     ("INDEXMISSING", Flag::IndexMissing),
 ];
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct VectorSpec {
     pub(crate) dimensions: usize,
     pub(crate) number: NumberType,
@@ -127,7 +127,7 @@ pub(crate) struct VectorSpec {
     pub(crate) graph: Option<GraphSpec>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct GraphSpec {
     pub(crate) m: usize,
     pub(crate) ef_construction: usize,

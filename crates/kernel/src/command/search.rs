@@ -8,7 +8,9 @@ use std::time::Duration;
 use base::Awake;
 use catalog::KeyFlag;
 use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
+use protocol::handshake::Peer;
 use search::{IsOver, Kind, Schema, Status};
+use store::indexes::QueryMemory;
 use wire::resp::reply::ErrorReply;
 
 use super::{Args, Binding, BlockOn, CmdResult, Handler, NodeContext, Stop, TimeoutReply};
@@ -49,16 +51,22 @@ struct Call<'a> {
 
 impl<'a> Call<'a> {
     fn of(cx: &NodeContext<'_>, args: &Args<'a>) -> Result<Call<'a>, Stop> {
+        // A migration reads the definition of an index from one shard.
+        let needs_one_shard = is_agent(cx) && args.is(0, "ft.info");
         match SearchRound::of(args).filter(|_| cx.command.session.scans_all_shards()) {
             Some((round, messages)) => {
                 Ok(Call { round: Some(round), words: args.from(3 + messages.len()), messages })
             }
-            None if cx.command.keys.serves_all_slots() => {
+            None if needs_one_shard || cx.command.keys.serves_all_slots() => {
                 Ok(Call { round: None, messages: Vec::new(), words: args.from(1) })
             }
             None => Err(NEEDS_PROXY.into()),
         }
     }
+}
+
+fn is_agent(cx: &NodeContext<'_>) -> bool {
+    matches!(cx.command.session.introduced, Some((Peer::Agent, _)))
 }
 
 /// An index shows all keys with its prefixes, so the user must be allowed to use all these keys.
@@ -179,7 +187,7 @@ fn await_index(
     is_enough: fn(&Status) -> bool,
 ) -> Result<Option<Status>, Stop> {
     loop {
-        let status = prepare(cx, name)?;
+        let status = QueryMemory::exempt(|| prepare(cx, name))?;
         if is_enough(&status) {
             return Ok(Some(status));
         } else if awake_clock() >= wait.until {

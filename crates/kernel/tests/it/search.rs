@@ -124,6 +124,25 @@ fn the_rows_of_a_running_query_evict_no_keys() {
 }
 
 #[test]
+fn an_index_that_a_query_builds_counts_for_eviction() {
+    let dir = tempfile::tempdir().unwrap();
+    with_node(dir.path(), |address, client| {
+        fill(client);
+        let mut other = connect(address);
+        let mut bytes = |name: &str| field(&mut other, "memory", name).parse::<u64>().unwrap();
+        let (used, exempt) = (bytes("used_memory"), bytes("mem_not_counted_for_evict"));
+        assert_eq!(ask(client, "FT.CREATE new SCHEMA t TEXT t AS tag TAG"), "+OK\r\n");
+        let mut most = exempt;
+        let reply = beside(client, "FT.SEARCH new @tag:{7} NOCONTENT TIMEOUT 0", || {
+            most = most.max(bytes("mem_not_counted_for_evict"));
+        });
+        assert!(reply.contains("doc:7"), "{reply}");
+        let index = bytes("used_memory") - used;
+        assert!(most - exempt < index / 8, "{} of {index} bytes", most - exempt);
+    });
+}
+
+#[test]
 fn info_counts_an_index_until_its_first_scan_has_ended() {
     const BUILDING: &str = "search_number_of_active_indexes_indexing";
     let dir = tempfile::tempdir().unwrap();

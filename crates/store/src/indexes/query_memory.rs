@@ -43,12 +43,17 @@ impl QueryMemory {
     pub fn measure<T>(&self, work: impl FnOnce() -> T) -> T {
         memory::follow(&self.sum, work)
     }
+
+    /// Runs `work` without counting it for the running query. For memory that stays after the query, such as an index.
+    pub fn exempt<T>(work: impl FnOnce() -> T) -> T {
+        memory::follow(&AtomicI64::new(0), work)
+    }
 }
 
 impl Drop for QueryMemory {
     fn drop(&mut self) {
         if bytes_of(&self.sum) > SMALL_BYTES_MAX {
-            // The graveyard frees in order, so the sum outlives the rows.
+            // The rows may still wait in the graveyard. This clone queues behind them, so they count until they are freed.
             self.graveyard.discard(Arc::clone(&self.sum), usize::MAX);
         }
     }

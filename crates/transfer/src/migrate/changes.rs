@@ -126,7 +126,8 @@ pub(super) fn of_command<'a>(args: &Args<'a>) -> Vec<Change<'a>> {
         ("function", _) => vec![Change::Definitions],
         // Redis tells its replicas of indexes in commands of its own. Only a drop can delete keys.
         _ if is_search(words[0], b"") => {
-            // The older FT.DROP deletes the documents by default.
+            // The older FT.DROP deletes the documents by default. FT.DROPINDEX deletes them only with DD (Redis' manual),
+            // and Redis then replicates an UNLINK for each key (RediSearch pull request 11095).
             let may_delete = match is_search(words[0], b"DROPINDEX") {
                 true => words.iter().skip(2).any(|word| word.eq_ignore_ascii_case(b"DD")),
                 false => is_search(words[0], b"DROP"),
@@ -171,7 +172,7 @@ pub(super) fn of_command<'a>(args: &Args<'a>) -> Vec<Change<'a>> {
     }
 }
 
-/// Whether a command's name begins with `FT.` and then with `start`. Internal commands have an underscore before either part.
+/// Whether a command's name begins with `FT.` and then with `start`. Ignores a leading underscore of each part, as in `_FT._DROP`.
 fn is_search(name: &[u8], start: &[u8]) -> bool {
     fn after<'n>(name: &'n [u8], start: &[u8]) -> Option<&'n [u8]> {
         let (first, rest) =

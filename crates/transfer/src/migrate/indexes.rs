@@ -5,11 +5,14 @@
 //! Invariants
 //! - An index is copied with all options that FT.INFO shows, or is left out with the reason.
 //! - With a filter, other applications use the instance too. Their indexes are neither replaced nor removed.
+//! - An index that the instance already has with the same definition may be a copy from before a restart, or another application's.
+//!   So that index is kept as it is, and only its aliases follow the old server.
 
 use std::collections::BTreeMap;
 
 use api::KeyFilter;
 use remote::Info;
+use search::Schema;
 use wire::resp::response::Response;
 
 use super::read::shortened;
@@ -24,7 +27,7 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("indexes_all", "false"),
 ];
 
-/// In the refusal of FT.CREATE.
+/// The error of FT.CREATE contains these words if the name is taken.
 const EXISTS: &str = "already exists";
 
 type Words = Vec<Vec<u8>>;
@@ -57,15 +60,20 @@ impl Indexes {
         filter: &KeyFilter,
     ) -> Result<Option<String>, String> {
         let mut wanted = list(from, filter)?;
+        let may_collide = !filter.is_all() && !wanted.definitions.is_empty();
+        let present = if may_collide { list(to, filter)? } else { Listing::default() };
         for master in &mut to.masters {
             self.remove_unwanted(master, &wanted)?;
-            self.copy_definitions(master, &mut wanted, filter)?;
+            self.copy_definitions(master, &mut wanted, &present, filter)?;
         }
         for master in &mut to.masters {
-            self.copy_aliases(master, &mut wanted, filter)?;
+            self.copy_aliases(master, &mut wanted, &present, filter)?;
         }
         let warning = wanted.left_out();
-        wanted.definitions.retain(|_, definition| definition.is_ok());
+        wanted.definitions.retain(|place, definition| {
+            let was_copied = self.copied.definitions.contains_key(place);
+            definition.is_ok() && (was_copied || !present.definitions.contains_key(place))
+        });
         self.copied = wanted;
         Ok(warning)
     }
@@ -84,11 +92,12 @@ impl Indexes {
         Ok(())
     }
 
-    /// Notes each refusal in `wanted`.
+    /// Notes each refusal in `wanted`. `present`: the indexes that the instance had before, if there is a filter.
     fn copy_definitions(
         &self,
         master: &mut Master,
         wanted: &mut Listing,
+        present: &Listing,
         filter: &KeyFilter,
     ) -> Result<(), String> {
         for (place, definition) in &mut wanted.definitions {
@@ -96,8 +105,9 @@ impl Indexes {
                 continue;
             };
             let replaces = copied.map_or(filter.is_all(), |copied| copied != definition);
+            let may_exist = copied.is_some() || present.has_index(place, words);
             let refusal = create(master, place, words, replaces)?;
-            if let Some(why) = refusal.filter(|why| copied.is_none() || !why.contains(EXISTS)) {
+            if let Some(why) = refusal.filter(|why| !may_exist || !why.contains(EXISTS)) {
                 *definition = Err(why);
             }
         }
@@ -109,18 +119,25 @@ impl Indexes {
         &self,
         master: &mut Master,
         wanted: &mut Listing,
+        present: &Listing,
         filter: &KeyFilter,
     ) -> Result<(), String> {
-        let Listing { definitions, aliases, .. } = wanted;
-        aliases
-            .retain(|(db, _), index| matches!(definitions.get(&(*db, index.clone())), Some(Ok(_))));
-        for (place, index) in aliases.clone() {
-            let replaces = filter.is_all() || self.copied.aliases.contains_key(&place);
+        for (place, index) in wanted.aliases.clone() {
+            let is_wanted = |index: &Vec<u8>| {
+                matches!(wanted.definitions.get(&(place.0, index.clone())), Some(Ok(_)))
+            };
+            if !is_wanted(&index) {
+                wanted.aliases.remove(&place);
+                continue;
+            }
+            let replaces = filter.is_all()
+                || self.copied.aliases.contains_key(&place)
+                || present.aliases.get(&place).is_some_and(is_wanted);
             let command = if replaces { "FT.ALIASUPDATE" } else { "FT.ALIASADD" };
             master.select(place.0)?;
             if let Response::Error(why) = call(master, &[command.as_bytes(), &place.1, &index])? {
-                aliases.remove(&place);
-                definitions.insert(place, Err(why));
+                wanted.aliases.remove(&place);
+                wanted.definitions.insert(place, Err(why));
             }
         }
         Ok(())
@@ -215,6 +232,12 @@ fn has_search(master: &Master) -> bool {
 }
 
 impl Listing {
+    /// Compares schemas, because Redis and Pollux show different defaults in FT.INFO.
+    fn has_index(&self, place: &Place, words: &Words) -> bool {
+        let Some(Ok(own)) = self.definitions.get(place) else { return false };
+        schema(own).is_ok_and(|own| schema(words) == Ok(own))
+    }
+
     /// The warnings of the check before a migration.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let copied = (!self.definitions.is_empty()).then_some(
@@ -238,7 +261,7 @@ impl Listing {
             count => format!(" and {count} more"),
         };
         let (name, why) = (String::from_utf8_lossy(name), shortened(why));
-        Some(format!("search indexes that are not copied: {name:.60} ({why}){others}"))
+        Some(format!("search indexes or aliases that are not copied: {name:.60} ({why}){others}"))
     }
 }
 
@@ -247,8 +270,11 @@ fn definition(info: &Response) -> Result<Words, String> {
         return Err(why.clone());
     }
     let words = words_of(info).ok_or("its FT.INFO has an unknown form")?;
-    let schema = search::Schema::parse(&Vec::from_iter(words.iter().map(Vec::as_slice)));
-    schema.map(|_| words).map_err(|why| why.to_string())
+    schema(&words).map(|_| words)
+}
+
+fn schema(words: &Words) -> Result<Schema, String> {
+    Schema::parse(&Vec::from_iter(words.iter().map(Vec::as_slice))).map_err(|why| why.to_string())
 }
 
 fn words_of(info: &Response) -> Option<Words> {

@@ -2,7 +2,6 @@
 
 use base::SlotSet;
 use catalog::KeyFlag;
-use protocol::handshake::Peer;
 use search::{DEFINITIONS_MAX, Definition, Key, Schema, resolve};
 use store::Kind;
 use store::indexes::Indexes;
@@ -10,8 +9,8 @@ use wire::effect::Effect;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::{
-    Call, NEEDS_PROXY, await_index, begin_wait, check_rights, collect, hand_over, may_park, park,
-    send, steady_grouping,
+    Call, NEEDS_PROXY, await_index, begin_wait, check_rights, collect, hand_over, is_agent,
+    may_park, park, send, steady_grouping,
 };
 use crate::clock::awake_clock;
 use crate::command::{Args, CmdResult, NodeContext, Stop};
@@ -40,9 +39,7 @@ fn definitions<'c>(cx: &'c NodeContext<'_>) -> &'c Indexes {
 
 /// A client of one node would change only one shard. An agent's migration changes all shards.
 fn check_reach(cx: &NodeContext<'_>) -> CmdResult {
-    let session = &*cx.command.session;
-    let is_agent = matches!(session.introduced, Some((Peer::Agent, _)));
-    if is_agent || session.scans_all_shards() || cx.command.keys.serves_all_slots() {
+    if is_agent(cx) || cx.command.session.scans_all_shards() || cx.command.keys.serves_all_slots() {
         Ok(())
     } else {
         Err(NEEDS_PROXY.into())
@@ -257,7 +254,7 @@ pub(super) fn list(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-/// Answers with the aliases of `target`, or else with the indexes.
+/// Replies with the aliases of the index `target`. Without a target, replies with the names of all indexes.
 fn send_names(cx: &mut NodeContext<'_>, target: Option<&[u8]>) {
     let all = cx.command.keys.store().db(cx.command.keys.db()).indexes().iter();
     let names = Vec::from_iter(all.filter(|(_, it)| Definition::alias_target(&it.bytes) == target));

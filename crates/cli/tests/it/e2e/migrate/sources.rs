@@ -367,4 +367,16 @@ fn documents_filters_and_indexes_move_to_shards_and_back() {
     change(new, 3);
     switch("back");
     assert_eq!(text(old, "FT.SEARCH i @n:[2,9] NOCONTENT"), "2 doc:2 doc:3");
+
+    // A filtered migration finds the same indexes in the instance, as after a restart of its process.
+    site.run_line("migrate finish default --without-cutover");
+    send(new, "DEL doc:1; DEL doc:2; DEL doc:3");
+    send(old, "FT.ALIASUPDATE moved i; FT.CREATE other SCHEMA t TAG");
+    send(new, "FT.CREATE other SCHEMA t TEXT");
+    site.run_line(&format!("migrate start default --from redis://{old} --keys doc:*"));
+    assert_eq!(text(new, "FT.ALIASLIST i"), "kept moved");
+    send(old, "FT.DROPINDEX near");
+    let told = site.run_line("migrate cutover default --stop-all-writers");
+    assert!(told.contains("not copied: other (Index already exists)"), "{told}");
+    assert_eq!(text(new, "FT._LIST"), "i near other", "another application may own the index");
 }
