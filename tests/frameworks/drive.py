@@ -91,7 +91,8 @@ class Application:
     def run_job(self) -> list[str]:
         """Submits the next job, and waits until the job has run. Returns the problems."""
         self.number += 1
-        self.expect(not select.select([self.process.stdout], [], [], 0)[0], "the application has ended")
+        if select.select([self.process.stdout], [], [], 0)[0]:
+            self.expect(False, f"an answer without a job: {self.answer(0)}")
         self.process.stdin.write(b"%d\n" % self.number)
         if (answer := self.answer(JOB_SECONDS)) != "ok":
             return [answer]
