@@ -2,7 +2,8 @@
 
 usage: python tests/search/embed.py LINES.txt VECTORS.npy
 
-Needs the packages huggingface-hub, numpy, onnxruntime and tokenizers. Takes 50,500 distinct lines of over 20 characters.
+Needs the packages huggingface-hub, numpy, onnxruntime and tokenizers 1.0.
+Takes 50,500 distinct lines of over 20 characters.
 """
 
 import random
@@ -19,8 +20,9 @@ MODEL, COUNT = "Xenova/all-MiniLM-L6-v2", 50_500
 
 lines = sorted({line for line in Path(TEXT).read_text(errors="replace").splitlines() if len(line) > 20})
 random.Random(1).shuffle(lines)
-tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
-tokenizer.no_padding()
+settings = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
+settings.padding = None
+tokenizer = settings.compile()
 model = onnxruntime.InferenceSession(hf_hub_download(MODEL, "onnx/model_quantized.onnx"))
 
 
