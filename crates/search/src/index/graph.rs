@@ -14,9 +14,13 @@ use roaring::RoaringBitmap;
 use wire::vector;
 
 use super::budget::{Budget, Halt};
+use super::sketch;
 use super::vectors::Space;
 use super::{Id, place};
 use crate::schema::GraphSpec;
+
+/// With fewer results, a walk could not judge the error of its sketches.
+const SKETCH_EFFORT_MIN: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct Neighbour {
@@ -60,6 +64,16 @@ struct Walk<'w> {
     effort: usize,
     /// The walk also crosses nodes outside of this set, but does not return those nodes.
     filter: Option<&'w RoaringBitmap>,
+}
+
+/// The way in which a walk gets its distances.
+struct Ruler<P, M> {
+    /// Begins to load the data of a node.
+    prefetch: P,
+    /// Gets a node, and the node that is measured next.
+    measure: M,
+    /// The work for one node.
+    units: usize,
 }
 
 impl Graph {
@@ -127,7 +141,7 @@ impl Graph {
                 let effort =
                     if level < levels { self.spec.ef_construction.max(self.spec.m) } else { 1 };
                 let walk = Walk { space, from, level, effort, filter: None };
-                nearest = self.walk(walk, nearest, &mut budget).expect("this budget never ends");
+                nearest = self.walk(walk, &nearest, &mut budget).expect("this budget never ends");
                 chosen.extend(
                     (level < levels).then(|| (level, diverse(space, &nearest, self.spec.m))),
                 );
@@ -195,18 +209,53 @@ impl Graph {
         let mut nearest = vec![space.neighbour(from, entry)];
         for level in (1..self.levels(entry)).rev() {
             nearest =
-                self.walk(Walk { space, from, level, effort: 1, filter: None }, nearest, budget)?;
+                self.walk(Walk { space, from, level, effort: 1, filter: None }, &nearest, budget)?;
         }
-        self.walk(Walk { space, from, level: 0, effort, filter }, nearest, budget)
+        self.walk(Walk { space, from, level: 0, effort, filter }, &nearest, budget)
     }
 
+    /// Walks by sketches. If these are too rough for the vectors that the walk finds, walks again by the vectors.
     fn walk(
         &self,
         walk: Walk<'_>,
-        starts: Vec<Neighbour>,
+        starts: &[Neighbour],
         budget: &mut Budget<'_>,
     ) -> Result<Vec<Neighbour>, Halt> {
-        let Walk { space, from, level, effort, filter } = walk;
+        let Walk { space, from, effort, .. } = walk;
+        let distance = |id, next| space.neighbour_before(from, id, next);
+        if effort >= SKETCH_EFFORT_MIN
+            && let Some(own) = space.sketch(from)
+        {
+            let ruler = Ruler {
+                prefetch: |id| vector::prefetch(space.sketch_of(id).codes()),
+                measure: |id, next| space.estimate_before(&own, id, next),
+                units: space.estimate_units(),
+            };
+            let estimates = self.walk_by(&ruler, walk, starts, budget)?;
+            budget.spend(space.units() * estimates.len())?;
+            let mut ahead = estimates.iter().skip(1).map(|next| next.id);
+            let exact = estimates.iter().map(|it| distance(it.id, ahead.next())).collect();
+            if let Some(found) = sketch::refine(&estimates, exact) {
+                return Ok(found);
+            }
+        }
+        let prefetch = |id| vector::prefetch(space.get(id));
+        self.walk_by(
+            &Ruler { prefetch, measure: distance, units: space.units() },
+            walk,
+            starts,
+            budget,
+        )
+    }
+
+    fn walk_by(
+        &self,
+        ruler: &Ruler<impl Fn(Id), impl Fn(Id, Option<Id>) -> Neighbour>,
+        walk: Walk<'_>,
+        starts: &[Neighbour],
+        budget: &mut Budget<'_>,
+    ) -> Result<Vec<Neighbour>, Halt> {
+        let Walk { level, effort, filter, .. } = walk;
         let passes = |id: Id| filter.is_none_or(|filter| filter.contains(id));
         let mut seen = vec![0_u64; self.nodes.len().div_ceil(64)];
         let mut is_new = |id: Id| {
@@ -216,22 +265,20 @@ impl Graph {
         let mut found: BinaryHeap<_> =
             starts.iter().copied().filter(|it| is_new(it.id) && passes(it.id)).collect();
         let (mut open, mut fresh) =
-            (BinaryHeap::from_iter(starts.into_iter().map(Reverse)), Vec::new());
+            (BinaryHeap::from_iter(starts.iter().copied().map(Reverse)), Vec::new());
         let is_far = |found: &BinaryHeap<Neighbour>, node| {
             found.len() >= effort && found.peek().is_some_and(|worst| node > *worst)
         };
         while let Some(Reverse(next)) = open.pop().filter(|next| !is_far(&found, next.0)) {
             fresh.clear();
-            fresh.extend(
-                self.links(next.id, level)
-                    .iter()
-                    .filter(|id| is_new(**id) && self.has(**id, level)),
-            );
-            fresh.iter().for_each(|id| vector::prefetch(space.get(*id)));
-            budget.spend(2 * space.units() * (1 + fresh.len()))?;
+            fresh.extend(self.links(next.id, level).iter().filter(|id| is_new(**id)));
+            fresh.iter().copied().for_each(&ruler.prefetch);
+            budget.spend(2 * ruler.units * (1 + fresh.len()))?;
             for (at, id) in fresh.iter().enumerate() {
-                let node = space.neighbour_before(from, *id, fresh.get(at + 1).copied());
-                if !is_far(&found, node) {
+                let node = (ruler.measure)(*id, fresh.get(at + 1).copied());
+                // The last test reads memory, and few nodes get so far. A removed node has a meaningless distance.
+                if !is_far(&found, node) && self.has(node.id, level) {
+                    vector::prefetch(&self.nodes[node.id as usize]);
                     open.push(Reverse(node));
                     found.extend(passes(node.id).then_some(node));
                     if found.len() > effort {

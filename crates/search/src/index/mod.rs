@@ -13,6 +13,7 @@ mod matching;
 mod numbers;
 mod scores;
 mod select;
+mod sketch;
 mod terms;
 pub(crate) mod vectors;
 

@@ -9,12 +9,15 @@ use wire::vector;
 
 use super::budget::{Budget, Halt};
 use super::graph::{Graph, Neighbour};
+use super::sketch::Sketch;
 use super::{Id, place};
 use crate::query::Nearest;
 use crate::schema::{Metric, NumberType, VectorSpec};
 
 /// A search of a graph reads about this many vectors for each unit of its effort, counted as vectors of a scan.
 const READS_PER_EFFORT: u64 = 24;
+/// A shorter vector fills few cache lines, so a sketch saves no time.
+const SKETCH_DIMENSIONS_MIN: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Vectors {
@@ -30,6 +33,8 @@ pub(super) struct Space {
     spec: VectorSpec,
     /// Empty for a document without a vector.
     by_document: Vec<Box<[f32]>>,
+    /// By document. Only for a graph of long vectors.
+    sketches: Option<Vec<Sketch>>,
 }
 
 /// The vector in the bytes of a hash field or a parameter. Numbers are little-endian.
@@ -119,17 +124,41 @@ impl Space {
         Neighbour { distance, id }
     }
 
+    /// The sketch of `from`, if the documents have sketches.
+    pub(super) fn sketch(&self, from: &[f32]) -> Option<Sketch> {
+        self.sketches.is_some().then(|| Sketch::new(from))
+    }
+
+    /// The documents must have sketches.
+    #[inline]
+    pub(super) fn sketch_of(&self, id: Id) -> &Sketch {
+        &self.sketches.as_deref().unwrap_or_default()[id as usize]
+    }
+
+    /// As [`Space::neighbour_before`], from sketches.
+    #[inline]
+    pub(super) fn estimate_before(&self, from: &Sketch, id: Id, next: Option<Id>) -> Neighbour {
+        let next = next.map_or(&[][..], |next| self.sketch_of(next).codes());
+        Neighbour { distance: from.distance(self.spec.metric, self.sketch_of(id), next), id }
+    }
+
     /// The work of one distance.
     pub(super) fn units(&self) -> usize {
         8 + self.spec.dimensions / 16
+    }
+
+    /// The work of one estimate, or else of one distance.
+    pub(super) fn estimate_units(&self) -> usize {
+        if self.sketches.is_some() { 8 + self.spec.dimensions / 64 } else { self.units() }
     }
 }
 
 impl Vectors {
     pub(super) fn new(spec: VectorSpec) -> Vectors {
         let (present, unlinked) = Default::default();
+        let has_sketches = spec.graph.is_some() && spec.dimensions >= SKETCH_DIMENSIONS_MIN;
         Vectors {
-            space: Space { spec, by_document: Vec::new() },
+            space: Space { spec, by_document: Vec::new(), sketches: has_sketches.then(Vec::new) },
             graph: spec.graph.map(Graph::new),
             present,
             unlinked,
@@ -147,6 +176,9 @@ impl Vectors {
         if !vector.is_empty() {
             self.present.insert(id);
             self.unlinked.extend(self.graph.is_some().then_some(id));
+        }
+        if let Some(sketches) = &mut self.space.sketches {
+            *place(sketches, id) = Sketch::new(&vector);
         }
         *place(&mut self.space.by_document, id) = vector;
     }
@@ -190,13 +222,15 @@ impl Vectors {
     ) -> Result<Vec<Neighbour>, Halt> {
         let (matches, all) = (within & &self.present, self.present.len());
         if let Some(graph) = self.graph.as_ref().filter(|_| !wanted.is_exact) {
-            let effort = wanted.effort.unwrap_or(graph.spec.ef_runtime).max(wanted.count);
+            // Sketches may put the last of the wanted documents behind some others.
+            let effort_min = wanted.count + wanted.count / 4;
+            let effort = wanted.effort.unwrap_or(graph.spec.ef_runtime).max(effort_min);
             let unlinked = &matches & &self.unlinked;
             let linked = matches.len() - unlinked.len();
             // A narrower filter makes the walk through the graph longer, and the scan shorter.
             let reads = (READS_PER_EFFORT * effort as u64).saturating_mul(all) / linked.max(1);
             if linked > reads {
-                budget.expect(reads.saturating_mul(self.space.units() as u64))?;
+                budget.expect(reads.saturating_mul(self.space.estimate_units() as u64))?;
                 let filter = (matches.len() < all).then_some(&matches);
                 let found = graph.search(&self.space, from, effort, filter, budget)?;
                 if found.len() >= wanted.count {
@@ -243,7 +277,12 @@ impl Vectors {
     pub(super) fn memory_bytes(&self) -> usize {
         let vector = base::allocation::size_class(self.space.spec.dimensions * size_of::<f32>());
         let linked = (self.present.len() - self.unlinked.len()) as usize;
+        let sketches = self.space.sketches.as_ref().map_or(0, |sketches| {
+            self.present.len() as usize * base::allocation::size_class(self.space.spec.dimensions)
+                + sketches.capacity() * size_of::<Sketch>()
+        });
         self.present.len() as usize * vector
+            + sketches
             + self.space.by_document.capacity() * size_of::<Box<[f32]>>()
             + self.graph.as_ref().map_or(0, |graph| graph.memory_bytes(linked))
     }

@@ -187,7 +187,23 @@ pub(super) fn sum_terms(a: &[f32], b: &[f32], next: &[f32], is_squared: bool) ->
     portable::finish_sum(folded, a_rest, b_rest, is_squared)
 }
 
+/// The instruction for products of bytes needs one factor without a sign, so the other factor takes both signs.
 #[target_feature(enable = "avx2")]
-pub(super) fn prefetch(vector: &[f32]) {
-    _mm_prefetch::<_MM_HINT_T0>(vector.as_ptr().cast());
+pub(super) fn dot_bytes(a: &[i8], b: &[i8], next: &[i8]) -> i32 {
+    next.chunks(64).for_each(|line| prefetch(line));
+    let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<32>(), b.as_chunks::<32>());
+    let mut sums = _mm256_setzero_si256();
+    for (a, b) in a.iter().zip(b) {
+        // SAFETY: as in `load`.
+        let [a, b] = unsafe { std::mem::transmute::<[[i8; 32]; 2], [__m256i; 2]>([*a, *b]) };
+        let pairs = _mm256_maddubs_epi16(_mm256_abs_epi8(a), _mm256_sign_epi8(b, a));
+        sums = _mm256_add_epi32(sums, _mm256_madd_epi16(pairs, _mm256_set1_epi16(1)));
+    }
+    let sum: i32 = store(sums).as_chunks().0.iter().map(|lane| i32::from_le_bytes(*lane)).sum();
+    sum + portable::dot_bytes(a_rest, b_rest, &[])
+}
+
+#[target_feature(enable = "avx2")]
+pub(super) fn prefetch<T>(items: &[T]) {
+    _mm_prefetch::<_MM_HINT_T0>(items.as_ptr().cast());
 }

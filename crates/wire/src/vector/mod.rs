@@ -53,10 +53,16 @@ pub fn squared_distance(a: &[f32], b: &[f32], next: &[f32]) -> f32 {
     dispatch!(sum_terms(a, b, next, true))
 }
 
-/// Asks the processor to load the beginning of a vector.
+/// As [`dot`], for at most 131,072 numbers from -127 to 127.
 #[inline]
-pub fn prefetch(vector: &[f32]) {
-    dispatch!(prefetch(vector))
+pub fn dot_bytes(a: &[i8], b: &[i8], next: &[i8]) -> i32 {
+    dispatch!(dot_bytes(a, b, next))
+}
+
+/// Asks the processor to load the beginning of a slice.
+#[inline]
+pub fn prefetch<T>(items: &[T]) {
+    dispatch!(prefetch(items))
 }
 
 /// 32 registers of a HyperLogLog, one byte each. A register is below 64.
@@ -89,6 +95,7 @@ mod tests {
     fn counters_of_one_byte_do_not_overflow() {
         assert_eq!(count_ones(&vec![0xff; 100_001]), 800_008);
         assert_eq!(histogram(&vec![[63; 32]; 512])[63], 16_384);
+        assert_eq!(dot_bytes(&vec![-127; 1 << 17], &vec![127; 1 << 17], &[]), -(127 * 127) << 17);
     }
 
     #[test]
@@ -122,6 +129,12 @@ mod tests {
             prop_assert_eq!(squared_distance(&a, &b, &a), portable::sum_terms(&a, &b, &a, true));
             let exact: f64 = a.iter().zip(&b).map(|(a, b)| f64::from(a - b).powi(2)).sum();
             prop_assert!((f64::from(squared_distance(&a, &b, &[])) - exact).abs() <= exact * 1e-5);
+        }
+
+        #[test]
+        fn versions_agree_on_products_of_bytes(pairs in vec((-127i8..=127, -127i8..=127), 0..300)) {
+            let (a, b): (Vec<i8>, Vec<i8>) = pairs.into_iter().unzip();
+            prop_assert_eq!(dot_bytes(&a, &b, &a), portable::dot_bytes(&a, &b, &[]));
         }
 
         #[test]

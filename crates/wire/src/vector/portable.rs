@@ -75,4 +75,9 @@ fn term(a: f32, b: f32, is_squared: bool) -> f32 {
     if is_squared { (a - b) * (a - b) } else { a * b }
 }
 
-pub(super) fn prefetch(_: &[f32]) {}
+#[inline(always)]
+pub(super) fn dot_bytes(a: &[i8], b: &[i8], _next: &[i8]) -> i32 {
+    a.iter().zip(b).map(|(a, b)| i32::from(*a) * i32::from(*b)).sum()
+}
+
+pub(super) fn prefetch<T>(_: &[T]) {}
