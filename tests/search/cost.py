@@ -12,6 +12,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable
+from statistics import median
 
 import faiss
 import numpy as np
@@ -19,7 +20,7 @@ import redis
 
 PORT, FILE, *CHOSEN = sys.argv[1:]
 SERVER = redis.Redis(port=int(PORT), protocol=2, socket_timeout=600)
-QUERIES, NEAREST, DOCUMENTS, REQUESTS = 500, 10, 200_000, 1_000_000
+QUERIES, NEAREST, TURNS, DOCUMENTS, REQUESTS = 500, 10, 9, 200_000, 1_000_000
 
 
 def send(commands: Iterable[tuple[object, ...]]) -> list[list[bytes]]:
@@ -124,22 +125,38 @@ def vectors() -> None:
         def recall(found: Iterable[Iterable[int]]) -> float:
             return sum(len(wanted & set(hits)) for wanted, hits in zip(truth, found)) / (NEAREST * QUERIES)
 
-        head, replies = ("FT.SEARCH", "i", f"{query}=>[KNN {NEAREST} @v $v]", "NOCONTENT", "DIALECT", 2), []
-        seconds = cpu_seconds(lambda: replies.extend(send((*head, "PARAMS", 2, "v", it.tobytes()) for it in probes)))
-        own = recall(map(int, reply[1:]) for reply in replies)
+        def ask() -> list[list[bytes]]:
+            head = ("FT.SEARCH", "i", f"{query}=>[KNN {NEAREST} @v $v]", "NOCONTENT", "DIALECT", 2)
+            return send((*head, "PARAMS", 2, "v", probe.tobytes()) for probe in probes)
+
+        def ask_peer(index: faiss.Index, parameters: faiss.SearchParameters) -> tuple[float, float]:
+            """The CPU time and the recall."""
+            began = time.process_time()
+            found = [index.search(probe[None], NEAREST, params=parameters)[1][0] for probe in probes]
+            return time.process_time() - began, recall(found)
+
+        own = recall(map(int, reply[1:]) for reply in ask())
         bits = np.packbits(np.arange(len(data)) % step == 0, bitorder="little")
-        selector, times = {"sel": faiss.IDSelectorBitmap(bits)} if step > 1 else {}, []
-        efforts = [faiss.SearchParametersHNSW(efSearch=int(16 * 1.15**power), **selector) for power in range(30)]
+        selector = {"sel": faiss.IDSelectorBitmap(bits)} if step > 1 else {}
         # faiss gets its faster way to the same recall: a scan, or its graph with the least effort.
-        for index, choices in ((scan, [faiss.SearchParameters(**selector)]), (graph, efforts)):
-            for parameters in choices:
-                began = time.process_time()
-                found = [index.search(probe[None], NEAREST, params=parameters)[1][0] for probe in probes]
-                elapsed = time.process_time() - began
-                if index is scan or recall(found) >= own:
-                    times.append(elapsed)
-                    break
-        print(f"{100 // step} % match: recall {own:.3f} in {1e3 * seconds / QUERIES:.3f} ms, {seconds / min(times):.2f} x faiss")
+        way, effort = (scan, faiss.SearchParameters(**selector)), 16
+        scan_seconds = ask_peer(*way)[0]
+        while True:
+            parameters = faiss.SearchParametersHNSW(efSearch=effort, **selector)
+            seconds, reached = ask_peer(graph, parameters)
+            if seconds > scan_seconds:
+                break
+            if reached >= own:
+                way = (graph, parameters)
+                break
+            effort += 1 + effort // 30
+        # The speed of a machine drifts, so both take turns.
+        turns = [(cpu_seconds(ask), ask_peer(*way)[0]) for _ in range(TURNS)]
+        millis, ratios = 1e3 * median(pollux for pollux, _ in turns) / QUERIES, [pollux / peer for pollux, peer in turns]
+        print(
+            f"{100 // step} % match: recall {own:.3f} in {millis:.3f} ms, "
+            f"{median(ratios):.2f} x faiss ({min(ratios):.2f} to {max(ratios):.2f})"
+        )
 
 
 if SERVER.dbsize() > 0:
