@@ -8,6 +8,8 @@
 
 use std::thread;
 
+use base::RedisVersion;
+use catalog::Flag;
 use remote::{Connection, Info, fence};
 
 use super::Halt;
@@ -86,7 +88,9 @@ fn apply_one(
     action: Action,
 ) -> Result<Option<&'static str>, String> {
     let prefix = own_name.trim_end_matches(|it| it != ':');
-    disconnect(connection, "name", |name| name.starts_with(prefix) && name != own_name)?;
+    disconnect(connection, |it| {
+        it.field("name").starts_with(prefix) && it.field("name") != own_name
+    })?;
     match action {
         Action::Leave => return Ok(None),
         Action::Lift => return lift(connection),
@@ -94,8 +98,16 @@ fn apply_one(
         Action::Keep if fence::keep(connection)? => {}
         Action::Keep => return Err("the server takes writes again".to_owned()),
     }
-    // A blocked client would pop the elements that the way back writes. Before Redis 6, an open transaction would run.
-    disconnect(connection, "flags", |flags| flags.contains(['b', 'x'])).map(|()| None)
+    // A fence that was raised earlier has let no transaction queue a write.
+    let queues_run = matches!(action, Action::Raise) && runs_queued_writes(&connection.info()?);
+    disconnect(connection, |it| it.is_blocked_writer() || queues_run && it.is_in_transaction())?;
+    Ok(None)
+}
+
+/// Whether EXEC may run the writes that were queued before the fence. EXEC checks the fence since Redis 6.0.6
+/// (`is_write_command` in server.c).
+fn runs_queued_writes(info: &Info) -> bool {
+    info.field("redis_version").and_then(RedisVersion::parse) < Some(RedisVersion::new(6, 2))
 }
 
 fn lift(connection: &mut Connection) -> Result<Option<&'static str>, String> {
@@ -203,17 +215,36 @@ fn is_refusal(why: &str) -> bool {
     why.starts_with("ERR") || why.starts_with("NOPERM") || why == fence::UNKNOWN
 }
 
-/// Closes the clients with a matching field in CLIENT LIST, if the server allows that.
+/// A line of CLIENT LIST.
+struct ListedClient<'a>(&'a str);
+
+impl ListedClient<'_> {
+    /// Empty if the server does not show the field.
+    fn field(&self, name: &str) -> &str {
+        let mut fields = self.0.split(' ');
+        fields.find_map(|it| it.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
+    }
+
+    /// Such a client would pop the elements that the way back writes. An unknown command counts as a write.
+    fn is_blocked_writer(&self) -> bool {
+        let command = catalog::find_full(self.field("cmd").as_bytes());
+        self.field("flags").contains('b') && command.is_none_or(|it| it.has(Flag::Write))
+    }
+
+    fn is_in_transaction(&self) -> bool {
+        self.field("flags").contains('x')
+    }
+}
+
+/// Closes the matching clients, if the server allows that.
 fn disconnect(
     connection: &mut Connection,
-    name: &str,
-    matches: impl Fn(&str) -> bool,
+    matches: impl Fn(&ListedClient<'_>) -> bool,
 ) -> Result<(), String> {
-    for client in connection.list(&["CLIENT", "LIST"])?.concat().lines() {
-        let field =
-            |name: &str| client.split(' ').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
-        if let Some(id) = field("id").filter(|_| field(name).is_some_and(&matches)) {
-            connection.call(&["CLIENT", "KILL", "ID", id])?;
+    let list = connection.list(&["CLIENT", "LIST"])?.concat();
+    for client in list.lines().map(ListedClient).filter(matches) {
+        if !client.field("id").is_empty() {
+            connection.call(&["CLIENT", "KILL", "ID", client.field("id")])?;
         }
     }
     Ok(())
@@ -225,15 +256,58 @@ mod tests {
     use testkit::client::{Client, Response};
     use testkit::differential::RedisServer;
     use testkit::needs::needs;
+    use testkit::wait::until;
 
     use super::*;
+
+    fn old_server(redis: &RedisServer) -> (Server, Layout) {
+        let spec = OldServer { addresses: vec![redis.address()], ..OldServer::default() };
+        let mut server = Server::new(&spec, "test:1".to_owned(), Default::default()).unwrap();
+        let layout = server.layout().unwrap();
+        (server, layout)
+    }
+
+    #[test]
+    fn a_fence_closes_only_the_clients_that_could_still_write() {
+        let Some(redis) = needs("redis-server", RedisServer::start()) else { return };
+        let (server, layout) = old_server(&redis);
+        let [mut admin, mut worker, mut writer, mut reader, mut listener] =
+            [(); 5].map(|()| Client::connect(&redis.address()).unwrap());
+        worker.ask("BLPOP jobs 0");
+        listener.ask("XREAD BLOCK 0 STREAMS news $");
+        until("two blocked clients", || {
+            admin.info_field::<u32>("clients", "blocked_clients").unwrap() == 2
+        });
+        for (client, command) in [(&mut writer, "INCR n"), (&mut reader, "EXISTS n")] {
+            client.say("MULTI");
+            client.say(command);
+        }
+
+        // The cutover raises the fence, and each later order keeps the fence.
+        for fenced in [vec![], vec![redis.address()]] {
+            assert!(apply(&server, &layout, Some(true), &fenced, &|| Ok(())).is_ok());
+        }
+        assert!(worker.receive().is_err());
+        assert!(matches!(writer.say("EXEC"), Response::Error(why) if why.contains("NOREPLICAS")));
+        assert_eq!(reader.say("EXEC"), Response::Array(vec![Response::Integer(0)]));
+        admin.say("CONFIG SET min-replicas-to-write 0");
+        admin.say("XADD news * f v");
+        assert!(matches!(listener.hear(), Response::Array(_)));
+        assert_eq!(admin.say("EXISTS n"), Response::Integer(0));
+    }
+
+    #[test]
+    fn old_and_unknown_releases_run_queued_writes() {
+        for (version, expect) in [("5.0.14", true), ("6.0.5", true), ("", true), ("6.2.0", false)] {
+            let info = Info::from(format!("redis_version:{version}"));
+            assert_eq!(runs_queued_writes(&info), expect, "{version}");
+        }
+    }
 
     #[test]
     fn a_fence_that_a_user_lifts_after_the_check_stays_lifted() {
         let Some(redis) = needs("redis-server", RedisServer::start()) else { return };
-        let spec = OldServer { addresses: vec![redis.address()], ..OldServer::default() };
-        let mut server = Server::new(&spec, "test:1".to_owned(), Default::default()).unwrap();
-        let layout = server.layout().unwrap();
+        let (server, layout) = old_server(&redis);
         let say = |line| Client::connect(&redis.address()).unwrap().say(line);
         let lift = || {
             say("CONFIG SET min-replicas-to-write 0");
@@ -242,7 +316,7 @@ mod tests {
         assert!(apply(&server, &layout, Some(true), &[], &lift).is_ok());
         assert!(matches!(say("INCR n"), Response::Error(why) if why.starts_with("NOREPLICAS")));
 
-        let kept = apply(&server, &layout, Some(true), &spec.addresses, &lift);
+        let kept = apply(&server, &layout, Some(true), &[redis.address()], &lift);
         assert!(matches!(kept, Err(Halt::Failed(why)) if why.contains("takes writes again")));
         assert_eq!(say("INCR n"), Response::Integer(1));
     }
