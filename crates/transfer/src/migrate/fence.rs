@@ -98,14 +98,14 @@ fn apply_one(
         Action::Keep if fence::keep(connection)? => {}
         Action::Keep => return Err("the server takes writes again".to_owned()),
     }
-    // A fence that was raised earlier has let no transaction queue a write.
+    // While the fence stands, no transaction can queue a write. So only a new fence must close transactions.
     let queues_run = matches!(action, Action::Raise) && runs_queued_writes(&connection.info()?);
     disconnect(connection, |it| it.is_blocked_writer() || queues_run && it.is_in_transaction())?;
     Ok(None)
 }
 
 /// Whether EXEC may run the writes that were queued before the fence. EXEC checks the fence since Redis 6.0.6
-/// (`is_write_command` in server.c).
+/// (`is_write_command` in server.c). [`RedisVersion`] has no patch number, so all of 6.0 counts as too old.
 fn runs_queued_writes(info: &Info) -> bool {
     info.field("redis_version").and_then(RedisVersion::parse) < Some(RedisVersion::new(6, 2))
 }
@@ -219,13 +219,14 @@ fn is_refusal(why: &str) -> bool {
 struct ListedClient<'a>(&'a str);
 
 impl ListedClient<'_> {
-    /// Empty if the server does not show the field.
+    /// The value of the field, or an empty text if the server does not show the field.
     fn field(&self, name: &str) -> &str {
         let mut fields = self.0.split(' ');
         fields.find_map(|it| it.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
     }
 
-    /// Such a client would pop the elements that the way back writes. An unknown command counts as a write.
+    /// A blocked writer, such as BLPOP, would pop the elements that the migration copies back to the old server.
+    /// An unknown command counts as a write.
     fn is_blocked_writer(&self) -> bool {
         let command = catalog::find_full(self.field("cmd").as_bytes());
         self.field("flags").contains('b') && command.is_none_or(|it| it.has(Flag::Write))
