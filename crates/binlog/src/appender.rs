@@ -11,7 +11,9 @@
 //! - Every record of a group but the last carries `MORE`; a batch holds whole groups.
 //! - Nothing here does I/O or waits, except [`Appender::begin_mastership`] and [`Appender::stop`], which
 //!   belong to changes of role.
+//! - The log's threads have ended, and the manifest takes no more changes, before the directory is unlocked.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
@@ -23,6 +25,7 @@ use wire::record::{self, Flags, Head, Origin, Record, RecordError};
 use crate::buffer::Buffer;
 use crate::directory::{Directory, LockFile, OpenError};
 use crate::history::{History, HistoryError};
+use crate::lead::LeadWriter;
 use crate::log::{Log, Shared, SyncPolicy};
 use crate::progress::Barrier;
 use crate::space::Room;
@@ -37,6 +40,7 @@ const BUFFER_BYTES_MAX: usize = 256 << 10;
 pub struct Appender {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
+    lead: RefCell<LeadWriter>,
     /// Taken by [`Appender::stop`].
     lock: Option<LockFile>,
     buffer: Option<Buffer>,
@@ -74,6 +78,7 @@ impl Appender {
     ) -> Appender {
         let next = OpId::new(position.opid + 1).expect("one more than something is not zero");
         Appender {
+            lead: RefCell::new(LeadWriter::new(&shared.path)),
             shared,
             threads,
             lock: Some(lock),
@@ -325,6 +330,14 @@ impl Appender {
         self.open.len()
     }
 
+    /// Keeps the [lead](crate::read_lead) beside the log, without waiting. Call it regularly: a lead that comes while an
+    /// older lead is being written waits for the next call, or for the end of the log.
+    pub fn keep_lead(&self, lead_ms: i64) {
+        if !self.shared.options.is_volatile {
+            self.lead.borrow_mut().keep(lead_ms);
+        }
+    }
+
     /// Forgets masterships of this node that wrote nothing: it follows another master now.
     pub fn follow(&mut self) {
         assert!(self.open.is_empty(), "roles change between commits");
@@ -345,8 +358,7 @@ impl Appender {
             return Err(OpenError::Unwritten { count: end - durable, why: self.log().health() });
         }
         self.drop_buffer();
-        let manifest = self.shared.manifest.close();
-        self.shared.end_retiring();
+        let manifest = self.shared.manifest.current().clone();
         let (path, disk) = (self.shared.path.clone(), Arc::clone(&self.shared.disk));
         if self.shared.options.is_volatile {
             return Ok(Directory::resume_volatile(path, disk, lock, manifest, end));
@@ -370,6 +382,9 @@ impl Appender {
         }
         // Who installs a checkpoint may come late: there is no file any more that it could close.
         self.shared.newest().active = None;
+        self.shared.manifest.close();
+        self.shared.end_retiring();
+        self.lead.get_mut().finish();
     }
 }
 

@@ -465,7 +465,8 @@ fn remove_unfinished(folder: Folder<'_>) -> io::Result<()> {
         let is_unfinished = name == RESERVE || name.to_string_lossy().ends_with(".tmp");
         // No directory in here is ours.
         if is_unfinished && !entry.file_type()?.is_dir() {
-            folder.disk.remove(&entry.path())?;
+            // The writer of an image that was given up removes its file, too. Nobody waits for that thread.
+            folder.remove(&entry.path())?;
         }
     }
     Ok(())

@@ -104,6 +104,14 @@ impl Folder<'_> {
         self.disk.sync_directory(self.path)
     }
 
+    /// Removes a file that may be gone already.
+    pub(crate) fn remove(&self, path: &Path) -> io::Result<()> {
+        match self.disk.remove(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
     /// Removes segments from one end of the log on, durably and one after the other: of removals that are not synced a
     /// crash may keep any, and a log with a hole is refused.
     pub(crate) fn remove_in_order<'p>(

@@ -8,7 +8,8 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::thread::{self, JoinHandle};
 
 /// Name of the file in a log directory.
 pub const LEAD: &str = "clock.state";
@@ -24,6 +25,56 @@ pub fn read_lead(directory: &Path) -> i64 {
 /// Keeps it there; blocks on the disk. Two calls at once would write the same file.
 pub fn keep_lead(directory: &Path, lead_ms: i64) -> io::Result<()> {
     base::file::replace(&directory.join(LEAD), format!("{VERSION} {lead_ms}\n").as_bytes())
+}
+
+/// Writes the lead of a running log on a thread, because the executor must not wait for a disk.
+#[derive(Debug)]
+pub(crate) struct LeadWriter {
+    directory: PathBuf,
+    wanted_ms: i64,
+    /// The lead that the file has when the thread has ended.
+    written_ms: i64,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl LeadWriter {
+    pub(crate) fn new(directory: &Path) -> LeadWriter {
+        let lead_ms = read_lead(directory);
+        let directory = directory.to_owned();
+        LeadWriter { directory, wanted_ms: lead_ms, written_ms: lead_ms, thread: None }
+    }
+
+    /// Begins to write a lead that has changed. If an older lead is being written, a later call does that.
+    pub(crate) fn keep(&mut self, lead_ms: i64) {
+        self.wanted_ms = lead_ms;
+        if lead_ms == self.written_ms || !self.thread.as_ref().is_none_or(JoinHandle::is_finished) {
+            return;
+        }
+        let directory = self.directory.clone();
+        let builder = thread::Builder::new().name("log-lead".to_owned());
+        match builder.spawn(move || write_or_warn(&directory, lead_ms)) {
+            Ok(thread) => self.thread = Some(thread),
+            Err(error) => tracing::warn!(%error, "no thread that writes {LEAD}"),
+        }
+        self.written_ms = lead_ms;
+    }
+
+    /// Waits for the thread, and writes the newest lead.
+    pub(crate) fn finish(&mut self) {
+        if let Some(thread) = self.thread.take() {
+            thread.join().expect("a log thread does not panic");
+        }
+        if self.written_ms != self.wanted_ms {
+            write_or_warn(&self.directory, self.wanted_ms);
+            self.written_ms = self.wanted_ms;
+        }
+    }
+}
+
+fn write_or_warn(directory: &Path, lead_ms: i64) {
+    if let Err(error) = keep_lead(directory, lead_ms) {
+        tracing::warn!(%error, "{LEAD} cannot be written: after a restart keys may expire early or late");
+    }
 }
 
 #[cfg(test)]

@@ -398,9 +398,8 @@ impl ManifestStore {
 
     /// The end of this store: waits for a write that is under way, and refuses any other. Whoever runs late, as a
     /// thread that installs a checkpoint may, must not overwrite what comes after this log.
-    pub(crate) fn close(&self) -> Manifest {
+    pub(crate) fn close(&self) {
         *self.saving.lock().unwrap_or_else(PoisonError::into_inner) = true;
-        self.current().clone()
     }
 
     pub(crate) fn is_closed(&self) -> bool {

@@ -63,10 +63,7 @@ impl Shared {
         let mut given_up = self.give_up();
         self.tell_overtaken(&given_up);
         while let Some(oldest) = given_up.first() {
-            let removed = match self.disk.remove(&oldest.path) {
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-                removed => removed,
-            };
+            let removed = self.folder().remove(&oldest.path);
             let is_gone = removed.is_ok();
             if let Err(error) = removed.and_then(|()| self.folder().sync()) {
                 tracing::warn!(%error, "old segments could not be removed");

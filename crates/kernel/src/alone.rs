@@ -233,6 +233,7 @@ impl Alone {
         tell(Stage::Ready(loaded));
         resume_replication(&mut self.executor)?;
         let served = self.serve();
+        self.executor.keep_lead();
         let Executor { node, keys, .. } = &self.executor;
         departure::log_lagging_replicas(&node.env, &node.front, keys);
         let past = node.follower.replication_past(keys);

@@ -18,15 +18,12 @@
 //!   the clock of its host says.
 //! - Images have times of the system's clock, as redis-server and other tools expect, and say what the lead was: what is loaded
 //!   has the times that it had. The log has the shard's.
-//! - The lead is kept in the data directory ([`kept`]), so a restart does not expire keys either. Time begins no earlier
+//! - The [log keeps the lead](binlog::Appender::keep_lead), so a restart does not expire keys either. Time begins no earlier
 //!   than the newest op of the log, and the checkpoint: a clock that was put back while no process ran, or that a machine starts
 //!   with before NTP puts it right, neither revives keys nor makes them live longer.
 //!   A clock that was put ahead while no process ran looks like a long rest.
 
-mod kept;
-
 use std::path::Path;
-use std::thread::JoinHandle;
 
 use base::{Awake, Tick, UnixMs};
 use replication::clocks::SharedClock;
@@ -66,10 +63,8 @@ pub(crate) struct Clock {
     stepped_at: Option<Tick>,
     logged_at: Option<Tick>,
     steps: u64,
-    /// The lead in the data directory; `None` until time has begun.
-    kept_ms: Option<i64>,
-    /// Writes it there.
-    keeper: Option<JoinHandle<()>>,
+    /// The lead was read from the data directory, or a master has told the time.
+    has_begun: bool,
     /// Our time minus that of `monotonic_clock`, ns.
     shared: SharedClock,
     /// For tests: added to the system's time; the time at which it stands still, ns.
@@ -112,8 +107,7 @@ impl Clock {
             stepped_at: None,
             logged_at: None,
             steps: 0,
-            kept_ms: None,
-            keeper: None,
+            has_begun: false,
             shared: SharedClock::default(),
             skew_ms: 0,
             frozen: None,
@@ -258,9 +252,9 @@ impl Clock {
     /// Begins the time of a master whose data is in `directory`. It has the lead that an earlier process had, unless a
     /// master has told this one the time, and does not begin before `newest`, at which the data was as it is.
     pub(crate) fn begin_in(&mut self, directory: &Path, newest: UnixMs) {
-        if self.kept_ms.is_none() {
+        if !self.has_begun {
+            self.has_begun = true;
             let lead_ms = binlog::read_lead(directory);
-            self.kept_ms = Some(lead_ms);
             if lead_ms != 0 {
                 self.lead_ms = lead_ms;
                 let lead_ns = lead_ms.saturating_mul(NS.cast_signed());
@@ -274,14 +268,9 @@ impl Clock {
         self.begin_after(newest);
     }
 
-    /// Keeps a lead that has changed in the directory of the data. Called in every beat: what changes while an older one is
-    /// written has its turn then.
-    pub(crate) fn keep_lead(&mut self, directory: &Path) {
-        let is_writing = self.keeper.as_ref().is_some_and(|keeper| !keeper.is_finished());
-        if !is_writing && self.kept_ms.is_some_and(|kept| kept != self.lead_ms) {
-            self.kept_ms = Some(self.lead_ms);
-            self.keeper = kept::write_aside(directory, self.lead_ms);
-        }
+    /// The lead for the next process. `None` until time has begun: the lead of the last process still counts.
+    pub(crate) fn lead_to_keep(&self) -> Option<i64> {
+        self.has_begun.then_some(self.lead_ms)
     }
 
     /// Time does not begin before the newest op or checkpoint.
@@ -306,7 +295,7 @@ impl Clock {
             self.stepped_at = Some(at);
         }
         // Whatever is in the directory is older than this.
-        self.kept_ms.get_or_insert(i64::MIN);
+        self.has_begun = true;
         if master.0.abs_diff(self.time().0) >= STEP_MS_MIN {
             self.set(ns(master), at);
         }
@@ -488,21 +477,6 @@ mod tests {
         clock.begin_in(directory.path(), UnixMs(0));
         assert!(clock.read().0.abs_diff(now - 1_700_000_000_000) < 60_000);
         assert_eq!(clock.times().lead_ms, -1_700_000_000_000);
-    }
-
-    #[test]
-    fn of_many_steps_the_last_one_is_kept() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let mut clock = Clock::default();
-        clock.begin_in(directory.path(), UnixMs(0));
-        for lead_ms in 1..=20 {
-            clock.lead_ms = lead_ms * HOUR;
-            clock.keep_lead(directory.path());
-        }
-        testkit::wait::until("the last lead", || {
-            clock.keep_lead(directory.path());
-            binlog::read_lead(directory.path()) == 20 * HOUR
-        });
     }
 
     #[test]

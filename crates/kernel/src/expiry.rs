@@ -46,9 +46,6 @@ impl ExpiryCycle {
 impl Executor {
     /// A beat has come.
     pub(crate) fn begin_expiry_cycle(&mut self) {
-        if let Some(log) = self.keys.log() {
-            self.node.env.clock.keep_lead(log.log().directory());
-        }
         if self.keys.is_replica() && self.node.env.is_active_expire_on {
             self.keys.expire_own();
         }

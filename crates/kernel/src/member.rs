@@ -206,6 +206,7 @@ impl Member {
         boot::hurry();
         let served = self.serve();
         self.executor.hand_over();
+        self.executor.keep_lead();
         let stopped = match self.executor.keys.detach_log() {
             // A log that failed cannot be stopped cleanly either; why it failed is the better answer.
             Some(log) => served.and(log.stop().map(drop).map_err(MemberError::Open)),

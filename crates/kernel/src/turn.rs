@@ -595,6 +595,13 @@ impl Executor {
         self.turns_open = 0;
     }
 
+    /// Hands the lead of the shard's time to the log: in every beat, and before the node ends.
+    pub(crate) fn keep_lead(&self) {
+        if let (Some(log), Some(lead_ms)) = (self.keys.log(), self.node.env.clock.lead_to_keep()) {
+            log.keep_lead(lead_ms);
+        }
+    }
+
     /// Lets replies leave whose barrier has passed, and sends them.
     fn reply(&mut self) {
         self.silence_if_run_out();
@@ -703,6 +710,7 @@ impl Executor {
             self.node.front.note_refused(&mut self.node.env);
             self.bound_clients();
             self.node.front.bound_tracking(&mut self.node.env, self.keys.rng());
+            self.keep_lead();
             self.begin_expiry_cycle();
             self.node.defrag.check(&self.node.env.config.settings().defrag);
             self.node.count_sent();

@@ -400,6 +400,38 @@ fn two_checkpoints_are_kept() {
 }
 
 #[test]
+fn the_newest_lead_is_written_while_the_log_runs_and_before_it_is_unlocked() {
+    let dir = tempfile::tempdir().unwrap();
+    let appender = master(dir.path(), 1 << 20, SyncPolicy::Never, 1);
+    (1..=20).for_each(|lead_ms| appender.keep_lead(lead_ms));
+    testkit::wait::until("the newest lead", || {
+        appender.keep_lead(20);
+        binlog::read_lead(dir.path()) == 20
+    });
+    (21..=40).for_each(|lead_ms| appender.keep_lead(lead_ms));
+    drop(appender);
+    assert_eq!(binlog::read_lead(dir.path()), 40);
+    // 0 is the lead of a log without the file, and must replace a file all the same.
+    master(dir.path(), 1 << 20, SyncPolicy::Never, 2).keep_lead(0);
+    assert_eq!(binlog::read_lead(dir.path()), 0);
+}
+
+#[test]
+fn a_late_checkpoint_does_not_replace_the_manifest_of_the_next_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut appender = master(dir.path(), 1 << 20, SyncPolicy::Always, 1);
+    group(&mut appender, 3, 100);
+    let (log, position) = (appender.log(), appender.position());
+    drop(appender);
+    drop(master(dir.path(), 1 << 20, SyncPolicy::Always, 2));
+    let image = dir.path().join("image.tmp");
+    std::fs::write(&image, b"image").unwrap();
+    let installed = log.install_checkpoint(&image, position);
+    assert_eq!(open(dir.path()).epoch(), Epoch(2));
+    assert_eq!(installed.unwrap_err().to_string(), "the log was stopped");
+}
+
+#[test]
 fn other_owners_and_other_processes_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let directory = open(dir.path());

@@ -67,6 +67,18 @@ fn an_hour_ahead_expires_nothing_and_an_hour_back_resurrects_nothing() {
     until("the key is gone", || call(&mut client, "EXISTS dies") == Response::Integer(0));
 }
 
+/// Without the lead, the next process would expire keys an hour early.
+#[test]
+fn a_step_just_before_the_end_is_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let one = Node::start_with(dir.path(), 1, MAY_DEBUG);
+    let mut client = one.agent().make_master(1, free_endpoint(), LONG_MS);
+    call(&mut client, &format!("DEBUG POLLUX-CLOCK {HOUR_MS}"));
+    until_stepped(&mut client, 1);
+    let lead_ms = binlog::read_lead(&one.stop());
+    assert!(lead_ms.abs_diff(-HOUR_MS) < 60_000, "{lead_ms}");
+}
+
 /// TIME stands still in a script, with microseconds, until the script is slow: then it moves on, so loops that wait end.
 #[test]
 fn a_script_that_waits_for_time_ends() {
