@@ -87,6 +87,9 @@ fn a_deletion_of_documents_rests_while_writes_are_held() {
                 }
                 ask(&mut other, "CLIENT PAUSE 60000 WRITE");
                 if let Integer(left @ 1..20_000) = other.say("DBSIZE") {
+                    // The index takes turns until it has caught up with the deletions. A query waits for the index.
+                    let count = other.say("FT.SEARCH i * LIMIT 0 0 TIMEOUT 0");
+                    assert_eq!(count, Array(vec![Integer(left)]));
                     let before = turns(&mut other).unwrap();
                     assert_eq!(ask(&mut other, "XREAD BLOCK 100 STREAMS none $"), "*-1\r\n");
                     assert!(turns(&mut other).unwrap() - before < 200, "the executor spins");
