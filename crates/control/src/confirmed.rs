@@ -13,8 +13,8 @@ use cluster::mastership::confirmed::Confirmed;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::sync::{Mutex, watch};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::consensus::{GroupId, ServerId};
 use crate::controller::Controller;
@@ -25,12 +25,41 @@ const FILE: &str = "confirmed.json";
 const SEND_EVERY: Duration = Duration::from_millis(200);
 /// The pause after each write of the file.
 const SAVE_PAUSE: Duration = Duration::from_secs(1);
+/// A stop does not wait longer than this for a write of the file.
+const CLOSE: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
     /// The positions of an earlier group do not count: with a takeover, a user has accepted their loss.
     group: Option<GroupId>,
     shards: Confirmed,
+}
+
+/// The file of the positions. Its path is locked during a write, and is `None` when the server has stopped.
+#[derive(Clone, Debug)]
+pub(crate) struct File(Arc<Mutex<Option<PathBuf>>>);
+
+impl File {
+    pub(crate) fn new(dir: &Path) -> File {
+        File(Arc::new(Mutex::new(Some(dir.join(FILE)))))
+    }
+
+    /// A write that has begun goes on when the future is dropped.
+    async fn replace(&self, stored: Stored) -> io::Result<()> {
+        let path = Arc::clone(&self.0).lock_owned().await;
+        let write = move || match &*path {
+            Some(path) => base::file::replace(path, &serde_json::to_vec(&stored)?),
+            None => Ok(()),
+        };
+        tokio::task::spawn_blocking(write).await?
+    }
+
+    /// Waits for a write that is under way, and ends all writing: the next server in this directory writes the same file.
+    pub(crate) async fn close(&self) {
+        if let Ok(mut path) = timeout(CLOSE, self.0.lock()).await {
+            *path = None;
+        }
+    }
 }
 
 /// Reads the positions of the previous start. Without them the server relies on the other servers.
@@ -48,9 +77,9 @@ pub(crate) fn load(controller: &Controller, dir: &Path) {
 }
 
 /// Runs until the future is dropped.
-pub(crate) async fn run(controller: Arc<Controller>, dir: PathBuf) {
+pub(crate) async fn run(controller: Arc<Controller>, file: File) {
     let (newest, changes) = watch::channel(controller.confirmed());
-    tokio::join!(send(&controller, newest), save(&controller, &dir, changes));
+    tokio::join!(send(&controller, newest), save(&controller, &file, changes));
 }
 
 async fn send(controller: &Controller, newest: watch::Sender<Confirmed>) {
@@ -93,18 +122,37 @@ async fn send(controller: &Controller, newest: watch::Sender<Confirmed>) {
     }
 }
 
-async fn save(controller: &Controller, dir: &Path, mut changes: watch::Receiver<Confirmed>) {
+async fn save(controller: &Controller, file: &File, mut changes: watch::Receiver<Confirmed>) {
     let mut has_failed = false;
     while has_failed || changes.changed().await.is_ok() {
         let shards = changes.borrow_and_update().clone();
-        let (stored, path) =
-            (Stored { group: controller.consensus.group(), shards }, dir.join(FILE));
-        let write = move || base::file::replace(&path, &serde_json::to_vec(&stored)?);
-        let written = tokio::task::spawn_blocking(write).await.unwrap_or_else(|it| Err(it.into()));
+        let written = file.replace(Stored { group: controller.consensus.group(), shards }).await;
         if let (Err(error), false) = (&written, has_failed) {
             tracing::warn!(%error, "{FILE} is not written");
         }
         has_failed = written.is_err();
         sleep(SAVE_PAUSE).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn no_write_outlasts_the_close() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let (file, path) = (File::new(dir.path()), dir.path().join(FILE));
+        let stored = || Stored { group: None, shards: Confirmed::default() };
+        // Begins the write and drops the future, as the abort of a task does.
+        drop(file.replace(stored()).now_or_never());
+        // A paused clock stands still during a blocking task, so a slow disk causes no timeout.
+        tokio::time::pause();
+        file.close().await;
+        fs::remove_file(&path).expect("the write has ended");
+        file.replace(stored()).await.expect("nothing to write");
+        assert!(!path.exists());
     }
 }

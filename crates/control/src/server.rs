@@ -42,6 +42,7 @@ pub struct Server {
     /// The controller and all other background tasks.
     tasks: Vec<JoinHandle<()>>,
     serving: JoinHandle<io::Result<()>>,
+    confirmed: confirmed::File,
     metrics: Arc<Metrics>,
     records: Arc<Records>,
     regions: Arc<Regions>,
@@ -63,7 +64,6 @@ fn spawn_tasks(
     let for_discovery = Arc::new(ForDiscovery { controller: controller(), peers: peers() });
     let mut tasks = vec![
         tokio::spawn(controller().run()),
-        tokio::spawn(confirmed::run(controller(), options.dir.clone())),
         tokio::spawn(rejoin_after_fork(consensus.clone(), services.departure.clone())),
         tokio::spawn(supervisor::run(controller())),
         tokio::spawn(upgrade::attend(controller())),
@@ -170,7 +170,9 @@ impl Server {
             regions: Arc::clone(&regions),
         };
         let browser = data_browser(&options, &services);
-        let tasks = spawn_tasks(&options, &services, &browser);
+        let mut tasks = spawn_tasks(&options, &services, &browser);
+        let confirmed = confirmed::File::new(&options.dir);
+        tasks.push(tokio::spawn(confirmed::run(Arc::clone(&controller), confirmed.clone())));
         let (stop, mut stopped) = watch::channel(false);
         let until = async move {
             // A dropped sender means the same.
@@ -186,6 +188,7 @@ impl Server {
             controller,
             tasks,
             serving: tokio::spawn(serve.into_future()),
+            confirmed,
             metrics,
             records,
             regions,
@@ -222,6 +225,7 @@ impl Server {
         }
         // Requests run in their own tasks, and would go on waiting for reports that no longer arrive.
         self.controller.resign();
+        self.confirmed.close().await;
         self.metrics.close().await;
         self.records.close();
         self.regions.close();

@@ -172,11 +172,8 @@ async fn an_older_copy_of_the_state_takes_over_what_the_nodes_know() {
     world.server.stop().await;
     let (dir, copy) = (world.dir.path().join("config-1"), world.dir.path().join("copy"));
     std::fs::create_dir(&copy).expect("create");
-    let files = || {
-        let all = std::fs::read_dir(&dir).expect("a directory").map(|file| file.expect("a file"));
-        all.filter(|file| file.path().is_file())
-    };
-    for file in files() {
+    let all = std::fs::read_dir(&dir).expect("a directory").map(|file| file.expect("a file"));
+    for file in all.filter(|file| file.path().is_file()) {
         std::fs::copy(file.path(), copy.join(file.file_name())).expect("copy");
     }
     let start = async || {
@@ -193,9 +190,8 @@ async fn an_older_copy_of_the_state_takes_over_what_the_nodes_know() {
     host.exchange(&newer).await.expect("orders");
     let held = host.orders.revision;
     server.stop().await;
-    for file in files() {
-        std::fs::copy(copy.join(file.file_name()), file.path()).expect("put back");
-    }
+    std::fs::remove_dir_all(&dir).expect("remove");
+    std::fs::rename(&copy, &dir).expect("put back");
     let (server, older) = start().await;
     assert!(older.status().await.expect("status").revision < held);
     host.until(&older, "its master is known again", |shard| {
