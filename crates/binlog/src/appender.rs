@@ -11,7 +11,7 @@
 //! - Every record of a group but the last carries `MORE`; a batch holds whole groups.
 //! - Nothing here does I/O or waits, except [`Appender::begin_mastership`] and [`Appender::stop`], which
 //!   belong to changes of role.
-//! - The log's threads have ended, and the manifest takes no more changes, before the directory is unlocked.
+//! - The directory stays locked until the log's threads have ended and the manifest is closed.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -330,8 +330,8 @@ impl Appender {
         self.open.len()
     }
 
-    /// Keeps the [lead](crate::read_lead) beside the log, without waiting. Call it regularly: a lead that comes while an
-    /// older lead is being written waits for the next call, or for the end of the log.
+    /// Keeps the [lead](crate::read_lead) beside the log, without waiting. Call this regularly: during a write, a newer
+    /// lead is only noted. The next call writes the newer lead, and so does the end of the log.
     pub fn keep_lead(&self, lead_ms: i64) {
         if !self.shared.options.is_volatile {
             self.lead.borrow_mut().keep(lead_ms);

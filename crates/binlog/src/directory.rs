@@ -465,7 +465,7 @@ fn remove_unfinished(folder: Folder<'_>) -> io::Result<()> {
         let is_unfinished = name == RESERVE || name.to_string_lossy().ends_with(".tmp");
         // No directory in here is ours.
         if is_unfinished && !entry.file_type()?.is_dir() {
-            // The writer of an image that was given up removes its file, too. Nobody waits for that thread.
+            // The thread of an abandoned snapshot may still run, and may remove the file first.
             folder.remove(&entry.path())?;
         }
     }

@@ -44,7 +44,7 @@ impl LeadWriter {
         LeadWriter { directory, wanted_ms: lead_ms, written_ms: lead_ms, thread: None }
     }
 
-    /// Begins to write a lead that has changed. If an older lead is being written, a later call does that.
+    /// Begins to write a lead that has changed. Does not begin a second write while a write runs.
     pub(crate) fn keep(&mut self, lead_ms: i64) {
         self.wanted_ms = lead_ms;
         if lead_ms == self.written_ms || !self.thread.as_ref().is_none_or(JoinHandle::is_finished) {

@@ -268,7 +268,7 @@ impl Clock {
         self.begin_after(newest);
     }
 
-    /// The lead for the next process. `None` until time has begun: the lead of the last process still counts.
+    /// The lead to store for a restart. `None` before time has begun, so that the stored lead is not overwritten.
     pub(crate) fn lead_to_keep(&self) -> Option<i64> {
         self.has_begun.then_some(self.lead_ms)
     }
@@ -294,7 +294,7 @@ impl Clock {
             self.lead_ms = lead_ms;
             self.stepped_at = Some(at);
         }
-        // Whatever is in the directory is older than this.
+        // The master's time is newer than the stored lead.
         self.has_begun = true;
         if master.0.abs_diff(self.time().0) >= STEP_MS_MIN {
             self.set(ns(master), at);

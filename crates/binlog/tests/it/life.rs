@@ -411,7 +411,7 @@ fn the_newest_lead_is_written_while_the_log_runs_and_before_it_is_unlocked() {
     (21..=40).for_each(|lead_ms| appender.keep_lead(lead_ms));
     drop(appender);
     assert_eq!(binlog::read_lead(dir.path()), 40);
-    // 0 is the lead of a log without the file, and must replace a file all the same.
+    // A missing file means a lead of 0. But here the file says 40, so 0 must be written.
     master(dir.path(), 1 << 20, SyncPolicy::Never, 2).keep_lead(0);
     assert_eq!(binlog::read_lead(dir.path()), 0);
 }

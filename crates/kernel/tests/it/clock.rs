@@ -1,11 +1,13 @@
 //! A wall clock that is set, either way, neither expires keys nor revives them, and EXPIREAT goes by the new time at once.
 
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use testkit::client::Client;
 use testkit::wait::until;
 use wire::resp::response::Response;
 
+use crate::save::with_node;
 use crate::shard::{Agent, Node, call, free_endpoint};
 
 /// A lease that outlasts every test.
@@ -67,16 +69,32 @@ fn an_hour_ahead_expires_nothing_and_an_hour_back_resurrects_nothing() {
     until("the key is gone", || call(&mut client, "EXISTS dies") == Response::Integer(0));
 }
 
-/// Without the lead, the next process would expire keys an hour early.
+/// Whether the lead in the log directory makes up for a system's clock that is off by `skew_ms`.
+fn is_kept(log: &Path, skew_ms: i64) -> bool {
+    binlog::read_lead(log).abs_diff(-skew_ms) < 60_000
+}
+
+/// Without the lead, the next process would expire keys an hour early or late.
 #[test]
-fn a_step_just_before_the_end_is_kept() {
+fn a_step_is_kept_while_the_node_runs_and_just_before_its_end() {
     let dir = tempfile::tempdir().unwrap();
     let one = Node::start_with(dir.path(), 1, MAY_DEBUG);
     let mut client = one.agent().make_master(1, free_endpoint(), LONG_MS);
+    call(&mut client, &format!("DEBUG POLLUX-CLOCK {}", -HOUR_MS));
+    until("the lead on disk", || is_kept(&one.path(""), -HOUR_MS));
     call(&mut client, &format!("DEBUG POLLUX-CLOCK {HOUR_MS}"));
-    until_stepped(&mut client, 1);
-    let lead_ms = binlog::read_lead(&one.stop());
-    assert!(lead_ms.abs_diff(-HOUR_MS) < 60_000, "{lead_ms}");
+    until_stepped(&mut client, 2);
+    assert!(is_kept(&one.stop(), HOUR_MS));
+}
+
+#[test]
+fn a_lone_node_keeps_a_step_just_before_its_end() {
+    let dir = tempfile::tempdir().unwrap();
+    with_node(dir.path(), |_, client| {
+        call(client, &format!("DEBUG POLLUX-CLOCK {HOUR_MS}"));
+        until_stepped(client, 1);
+    });
+    assert!(is_kept(&dir.path().join("binlog"), HOUR_MS));
 }
 
 /// TIME stands still in a script, with microseconds, until the script is slow: then it moves on, so loops that wait end.
