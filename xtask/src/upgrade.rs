@@ -19,8 +19,8 @@ use crate::faults::round::{self, PATIENCE};
 use crate::servers::{binary, target};
 
 /// The last release, and its commit.
-const RELEASE: &str = "0.4.0";
-const RELEASE_COMMIT: &str = "57d7d64851d48c400480418875066ab073de64b9";
+const RELEASE: &str = "0.5.0";
+const RELEASE_COMMIT: &str = "7505ebe66312176cbfa92c779fbe6cbfd0bfcc3d";
 
 /// The host with the first config server comes last: it may lead, and the others should be able to take over from it.
 const ORDER: [usize; NAMES.len()] = [1, 2, 0];

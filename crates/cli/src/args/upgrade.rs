@@ -12,7 +12,7 @@ use super::value::{duration, timeout};
 #[derive(Debug, Args)]
 #[command(
     subcommand_negates_reqs = true,
-    after_help = "Examples:\n  pollux upgrade --to pollux_0.5.0_amd64.deb\n  \
+    after_help = "Examples:\n  pollux upgrade --to pollux_0.6.0_amd64.deb\n  \
                   pollux upgrade --to /usr/bin/pollux --finish-after 7d\n  pollux upgrade status\n\n\
                   The processes restart one by one, while clients are served. If a step fails, all go back.\n\
                   Ctrl-C ends only the waiting."

@@ -37,6 +37,11 @@ fn processes_open_the_data_of_0_4_0() {
 }
 
 #[test]
+fn processes_open_the_data_of_0_5_0() {
+    check("check.sh", &["0.5.0"]);
+}
+
+#[test]
 fn processes_offer_the_interface_of_released_versions() {
     check("interface.py", &[]);
 }
