@@ -1,18 +1,22 @@
 //! Active expiry: removing due keys, and due fields of hashes, that nobody asks for, beside the commands.
 //!
 //! ```text
-//!   beat --> a cycle begins, with an allowance of time
-//!   turn --> slices, a millisecond at most   |- much was due: goes on in the next turn
-//!                                            |- little was due, or all databases were seen: over
-//!                                            `- allowance spent: over until the next beat
+//!   beat --> a cycle begins, with an allowance of time; each database with deadlines joins the queue
+//!   turn --> slices, a millisecond at most   |- much was due: the database joins the queue again
+//!                                            |- the queue is empty: over
+//!                                            `- allowance spent: the queue waits for the next beat
 //! ```
 //!
 //! Invariants
 //! - A turn is held up for about a millisecond at most, however much is due.
+//! - The databases take turns, so the keys of one database never delay the expiry of another.
 //! - Only a master whose writes are not held expires keys; the others wait for its Deletes, but for what clients of a
 //!   writable replica have written.
 
+use std::collections::VecDeque;
 use std::time::Duration;
+
+use store::expire::volatile_databases;
 
 use crate::clock::monotonic_clock;
 use crate::latency;
@@ -30,10 +34,12 @@ const CYCLE_PERCENT_PER_EFFORT: u32 = 2;
 /// Weight of the newest slice in the running average of INFO's `expired_stale_perc`.
 const AVERAGE_WEIGHT: f64 = 0.05;
 
-/// What is left of the running cycle; zero: none runs.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryCycle {
+    /// The time that the running cycle has left; zero: none runs.
     left: Duration,
+    /// The databases that get another slice, each at most once.
+    queue: VecDeque<u16>,
 }
 
 impl ExpiryCycle {
@@ -48,6 +54,11 @@ impl Executor {
     pub(crate) fn begin_expiry_cycle(&mut self) {
         if self.keys.is_replica() && self.node.env.is_active_expire_on {
             self.keys.expire_own();
+        }
+        for db in volatile_databases(self.keys.store()) {
+            if !self.expiry.queue.contains(&db) {
+                self.expiry.queue.push_back(db);
+            }
         }
         let percent = CYCLE_PERCENT + CYCLE_PERCENT_PER_EFFORT * self.effort();
         self.expiry.left = Duration::from_secs(1) / self.node.env.limits.hz.max(1) * percent / 100;
@@ -68,19 +79,18 @@ impl Executor {
         let budget = SLICE_KEYS + SLICE_KEYS_PER_EFFORT * self.effort() as usize;
         let allowance = self.expiry.left.min(TURN_TIME_MAX);
         let (began, mut spent) = (monotonic_clock(), Duration::ZERO);
-        let is_over = loop {
-            if spent >= allowance {
-                break false;
+        while spent < allowance
+            && let Some(db) = self.expiry.queue.pop_front()
+        {
+            let has_more_keys = self.expire_keys(db, budget);
+            let has_more_fields = self.keys.expire_fields_slice(db, budget).is_rewarding();
+            if has_more_keys || has_more_fields {
+                self.expiry.queue.push_back(db);
             }
-            let has_more_keys = self.expire_keys(budget);
-            let has_more_fields = self.expire_fields(budget);
             spent = monotonic_clock().since(began);
-            if !has_more_keys && !has_more_fields {
-                break true;
-            }
-        };
+        }
         self.node.env.note_latency(latency::EXPIRE_CYCLE, spent);
-        if is_over {
+        if self.expiry.queue.is_empty() {
             self.expiry.left = Duration::ZERO;
         } else {
             self.expiry.left = self.expiry.left.saturating_sub(spent);
@@ -89,21 +99,15 @@ impl Executor {
     }
 
     /// A slice of the keys; whether another is worth its time.
-    fn expire_keys(&mut self, budget: usize) -> bool {
-        let slice = self.keys.expire_slice(budget);
+    fn expire_keys(&mut self, db: u16, budget: usize) -> bool {
+        let slice = self.keys.expire_slice(db, budget);
         let counters = &mut self.node.env.counters;
         if slice.examined > 0 {
             let percent = 100.0 * slice.due as f64 / slice.examined as f64;
             counters.expired_stale_percent +=
                 AVERAGE_WEIGHT * (percent - counters.expired_stale_percent);
         }
-        !slice.is_round && slice.is_rewarding()
-    }
-
-    /// The same for fields of hashes. One hash can have so many due ones that the slice ends with it.
-    fn expire_fields(&mut self, budget: usize) -> bool {
-        let slice = self.keys.expire_fields_slice(budget);
-        slice.due >= budget || !slice.is_round && slice.is_rewarding()
+        slice.is_rewarding()
     }
 
     /// Steps of `active-expire-effort` above the least.

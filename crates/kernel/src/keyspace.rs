@@ -44,7 +44,7 @@ use base::{Grouping, SlotSet, Tick, UnixMs};
 use binlog::{Appender, Room};
 use protocol::message::Reservation;
 use store::evict::Evictor;
-use store::expire::{Expirer, FieldExpirer};
+use store::expire::Expirer;
 use store::{Access, Outcome, Place, Rng, Store, StringRef, Temporary};
 use wire::effect::{Aspect, Effect, Scope};
 use wire::record::Flags;
@@ -123,7 +123,6 @@ pub struct Keyspace {
     rng: Rng,
     tally: Tally,
     expirer: Expirer,
-    field_expirer: FieldExpirer,
     evictor: Evictor,
     /// Keys of a replica that its own clients have given a deadline: no master will say that they are due.
     own_deadlines: HashSet<(u16, Box<[u8]>)>,
@@ -191,7 +190,6 @@ impl Keyspace {
             rng,
             tally: Tally::default(),
             expirer: Expirer::default(),
-            field_expirer: FieldExpirer::default(),
             evictor: Evictor::default(),
             own_deadlines: HashSet::new(),
             served: None,

@@ -21,7 +21,7 @@ use wire::effect::Expiry;
 use crate::Rng;
 use crate::apply::ApplyError;
 use crate::defrag::{Cursor, Mover, Tables, Unfinished};
-use crate::dict::{Entry, Item, Table, hash_of_number, position_of};
+use crate::dict::{Entry, Fixed, Item, Table, hash_of_number, position_of};
 use crate::environment::Environment;
 use crate::indexes::Indexes;
 use crate::load::{Batch, Seat};
@@ -54,6 +54,7 @@ struct Id(u64);
 
 impl Item for Id {
     type Key = u64;
+    type Order = Fixed;
 
     fn hash(&self) -> u64 {
         hash_of_number(self.0)

@@ -1,12 +1,12 @@
 //! Active expiry: finding keys that are due although nobody asks for them.
 //!
 //! ```text
-//!   index of volatile keys, db by db   ──▶──▶──▶──▶──▶ cursor, round and round
+//!   index of the volatile keys of a database   ──▶──▶──▶──▶──▶ its cursor, round and round
 //!   a slice looks at some of them and names those that are due; the caller deletes them
 //! ```
 //!
-//! Every volatile key is looked at once in a round. The caller runs slices as long as a slice finds that more than a
-//! tenth of what it saw was due, within its time; so the due keys that still hold memory stay near a tenth.
+//! Every volatile key is looked at once in a round. The caller runs slices of a database as long as a slice finds that
+//! more than a tenth of what it saw was due, within its time; so the due keys that still hold memory stay near a tenth.
 
 use base::UnixMs;
 
@@ -16,7 +16,6 @@ use crate::value::Value;
 /// A key that is due.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DueKey {
-    pub db: u16,
     pub key: Box<[u8]>,
     pub expiry: UnixMs,
 }
@@ -28,8 +27,6 @@ pub struct Slice {
     pub examined: usize,
     /// Of these, due ones.
     pub due: usize,
-    /// Whether the round ended in this slice.
-    pub is_round: bool,
 }
 
 impl Slice {
@@ -42,86 +39,100 @@ impl Slice {
 /// Fields of a hash that are due.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DueFields {
-    pub db: u16,
     pub key: Box<[u8]>,
     pub fields: Vec<Box<[u8]>>,
 }
 
-/// Where the search for due fields goes on: round and round among the hashes that have a field with a deadline.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct FieldExpirer {
-    db: u16,
-    cursor: u64,
+/// Where the search goes on in each database.
+#[derive(Debug, Default)]
+pub struct Expirer {
+    cursors: Vec<Cursors>,
 }
 
-impl FieldExpirer {
-    /// Looks at about `budget` hashes, appends to `due` about `budget` fields whose time has come at `now`, and ends
-    /// early when it has been through all databases, wherever it began. Of a hash that has more due fields than that, the
-    /// others wait for the next slice. [`Slice::due`] counts fields here.
-    pub fn slice(
+#[derive(Clone, Copy, Debug, Default)]
+struct Cursors {
+    keys: u64,
+    hashes: u64,
+    /// The bucket in which the last slice of hashes ended.
+    last_hashes: u64,
+}
+
+impl Expirer {
+    /// Looks at about `budget` volatile keys of a database, and appends those to `due` whose time has come at `now`.
+    /// Ends early at the end of a round.
+    pub fn keys(
         &mut self,
         store: &Store,
+        db: u16,
+        now: UnixMs,
+        budget: usize,
+        due: &mut Vec<DueKey>,
+    ) -> Slice {
+        let (cursors, mut slice) = (self.cursors(db), Slice::default());
+        loop {
+            cursors.keys = store.db(db).scan_volatile(cursors.keys, |entry| {
+                slice.examined += 1;
+                if let Some(expiry) = entry.expiry()
+                    && expiry <= now
+                {
+                    slice.due += 1;
+                    due.push(DueKey { key: entry.key().into(), expiry });
+                }
+            });
+            if cursors.keys == 0 || slice.examined >= budget {
+                return slice;
+            }
+        }
+    }
+
+    /// As [`keys`](Self::keys), for hashes that have a field with a deadline. The slice also ends after about `budget`
+    /// due fields. [`Slice::due`] counts fields here.
+    pub fn fields(
+        &mut self,
+        store: &Store,
+        db: u16,
         now: UnixMs,
         budget: usize,
         due: &mut Vec<DueFields>,
     ) -> Slice {
-        let (mut slice, mut passed) = (Slice::default(), 0);
-        while slice.examined < budget && slice.due < budget && !slice.is_round {
-            let number = self.db;
-            self.cursor = store.db(number).scan_volatile_hashes(self.cursor, |entry| {
+        let (cursors, mut slice) = (self.cursors(db), Slice::default());
+        loop {
+            cursors.last_hashes = cursors.hashes;
+            cursors.hashes = store.db(db).scan_volatile_hashes(cursors.hashes, |entry| {
                 slice.examined += 1;
                 let Value::Hash(hash) = entry.value() else { return };
                 let left = budget.saturating_sub(slice.due).max(1);
                 let fields: Vec<Box<[u8]>> = hash.due(now).take(left).map(Box::from).collect();
                 if !fields.is_empty() {
                     slice.due += fields.len();
-                    due.push(DueFields { db: number, key: entry.key().into(), fields });
+                    due.push(DueFields { key: entry.key().into(), fields });
                 }
             });
-            if self.cursor == 0 {
-                self.db = (number + 1) % store.databases();
-                passed += 1;
-                slice.is_round = passed == store.databases();
+            if cursors.hashes == 0 || slice.examined.max(slice.due) >= budget {
+                return slice;
             }
         }
-        slice
+    }
+
+    /// Makes the next slice of fields begin with the hashes that ended the last slice: they may have more due fields.
+    pub fn repeat_fields(&mut self, db: u16) {
+        let cursors = self.cursors(db);
+        cursors.hashes = cursors.last_hashes;
+    }
+
+    fn cursors(&mut self, db: u16) -> &mut Cursors {
+        let index = usize::from(db);
+        if self.cursors.len() <= index {
+            self.cursors.resize(index + 1, Cursors::default());
+        }
+        &mut self.cursors[index]
     }
 }
 
-/// Where the search goes on.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Expirer {
-    db: u16,
-    cursor: u64,
-}
-
-impl Expirer {
-    /// Looks at about `budget` volatile keys and appends those to `due` whose time has come at `now`. Ends early
-    /// when it has been through all databases.
-    pub fn slice(
-        &mut self,
-        store: &Store,
-        now: UnixMs,
-        budget: usize,
-        due: &mut Vec<DueKey>,
-    ) -> Slice {
-        let mut slice = Slice::default();
-        while slice.examined < budget && !slice.is_round {
-            let number = self.db;
-            self.cursor = store.db(number).scan_volatile(self.cursor, |entry| {
-                slice.examined += 1;
-                if let Some(expiry) = entry.expiry()
-                    && expiry <= now
-                {
-                    slice.due += 1;
-                    due.push(DueKey { db: number, key: entry.key().into(), expiry });
-                }
-            });
-            if self.cursor == 0 {
-                self.db = (number + 1) % store.databases();
-                slice.is_round = self.db == 0;
-            }
-        }
-        slice
-    }
+/// The databases that have a key or a field with a deadline.
+pub fn volatile_databases(store: &Store) -> impl Iterator<Item = u16> {
+    (0..store.databases()).filter(|&number| {
+        let db = store.db(number);
+        db.volatile_len() > 0 || db.volatile_hashes_len() > 0
+    })
 }

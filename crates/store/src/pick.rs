@@ -9,6 +9,8 @@ use crate::Rng;
 
 /// A third of a collection or more is picked from a copy of all references, less by drawing again.
 const DENSE_SHARE: usize = 3;
+/// Draws that may repeat an item, beyond one for each wanted item. Even draws repeat at most one in four.
+const REPEATS_MAX: usize = 32;
 
 /// Picks `count` distinct items of a collection of `length`; all of them in their order if `count` reaches
 /// it. `draw` gives random ones, `name` tells them apart.
@@ -23,21 +25,25 @@ pub(crate) fn distinct<'a, T>(
     if count >= length {
         return all.collect();
     }
-    if count * DENSE_SHARE >= length {
-        let mut items: Vec<T> = all.collect();
-        for at in 0..count {
-            items.swap(at, at + rng.index(length - at));
-        }
-        items.truncate(count);
-        return items;
-    }
-    let (mut items, mut seen) = (Vec::with_capacity(count), BTreeSet::new());
-    while items.len() < count {
-        let Some(item) = draw(rng) else { break };
-        if seen.insert(name(&item)) {
-            items.push(item);
+    if count * DENSE_SHARE < length {
+        let mut seen = BTreeSet::new();
+        let draws = (0..2 * count + REPEATS_MAX).map_while(|_| draw(rng));
+        let mut items = Vec::with_capacity(count);
+        items.extend(draws.filter(|item| seen.insert(name(item))).take(count));
+        if items.len() == count {
+            return items;
         }
     }
+    shuffled(all.collect(), count, rng)
+}
+
+/// `count` of the items in a random order, or all.
+pub(crate) fn shuffled<T>(mut items: Vec<T>, count: usize, rng: &mut Rng) -> Vec<T> {
+    let length = items.len();
+    for at in 0..count.min(length) {
+        items.swap(at, at + rng.index(length - at));
+    }
+    items.truncate(count);
     items
 }
 
@@ -51,4 +57,17 @@ pub(crate) fn extrapolate(
         return sizes.sum();
     }
     sizes.take(samples).sum::<usize>().saturating_mul(length) / samples
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pick_ends_although_the_draws_reach_too_few_items() {
+        let draw = |rng: &mut Rng| Some(rng.index(10) as i64);
+        let name = |item: &i64| Element::Integer(*item);
+        let picked = distinct(1_000, 100, &mut Rng::new(1), 0..1_000, draw, name);
+        assert_eq!(BTreeSet::from_iter(picked).len(), 100);
+    }
 }

@@ -74,21 +74,21 @@ impl Keyspace {
         self.own_deadlines = keys;
     }
 
-    /// Looks at about `budget` volatile keys and removes those that are due.
-    pub(crate) fn expire_slice(&mut self, budget: usize) -> Slice {
+    /// Looks at about `budget` volatile keys of a database and removes those that are due.
+    pub(crate) fn expire_slice(&mut self, db: u16, budget: usize) -> Slice {
         let mut due = Vec::new();
-        let mut slice = self.expirer.slice(&self.store, self.now, budget, &mut due);
+        let mut slice = self.expirer.keys(&self.store, db, self.now, budget, &mut due);
         if self.is_sharded() {
             due.retain(|key| self.serves(&key.key) && !self.is_key_locked(&key.key));
             slice.due = due.len();
         }
         if self.is_global() {
-            due.retain(|key| self.may_expire(key.db, &key.key, None));
+            due.retain(|key| self.may_expire(db, &key.key, None));
             self.note_waiting(due.len() < slice.due);
             slice.due = due.len();
         }
         for key in due {
-            self.expire(key.db, &key.key);
+            self.expire(db, &key.key);
         }
         slice
     }
@@ -165,24 +165,27 @@ impl Keyspace {
     }
 
     /// Looks at about `budget` hashes that have fields with deadlines and removes about `budget` due fields at most.
-    pub(crate) fn expire_fields_slice(&mut self, budget: usize) -> Slice {
+    pub(crate) fn expire_fields_slice(&mut self, db: u16, budget: usize) -> Slice {
         let mut due = Vec::new();
-        let mut slice = self.field_expirer.slice(&self.store, self.now, budget, &mut due);
+        let mut slice = self.expirer.fields(&self.store, db, self.now, budget, &mut due);
         if self.is_sharded() {
             due.retain(|hash| self.serves(&hash.key) && !self.is_key_locked(&hash.key));
             slice.due = due.iter().map(|hash| hash.fields.len()).sum();
         }
         if self.is_global() {
-            for DueFields { db, key, fields } in &mut due {
-                fields.retain(|field| self.may_expire(*db, key, Some(field)));
+            for DueFields { key, fields } in &mut due {
+                fields.retain(|field| self.may_expire(db, key, Some(field)));
             }
             let left: usize = due.iter().map(|hash| hash.fields.len()).sum();
             self.note_waiting(left < slice.due);
             slice.due = left;
         }
-        for DueFields { db, key, fields } in due {
+        for DueFields { key, fields } in due {
             let fields = fields.iter().map(|field| &**field).collect();
             self.expire_fields(db, &key, fields);
+        }
+        if slice.due >= budget {
+            self.expirer.repeat_fields(db);
         }
         slice
     }
@@ -201,8 +204,10 @@ impl Keyspace {
         };
         let before = counted(self);
         // The first slice may be the short end of a round.
-        let has_found = (0..2).any(|_| {
-            self.expire_slice(SEARCHED_KEYS).due + self.expire_fields_slice(SEARCHED_KEYS).due > 0
+        let databases: Vec<u16> = store::expire::volatile_databases(&self.store).collect();
+        let has_found = databases.iter().chain(&databases).any(|&db| {
+            let keys = self.expire_slice(db, SEARCHED_KEYS).due;
+            keys + self.expire_fields_slice(db, SEARCHED_KEYS).due > 0
         });
         let global = self.global_mut()?;
         (global.is_memory_short, global.has_waiting_expiries) = (false, has_found);

@@ -56,6 +56,19 @@ fn due_keys_go_though_nobody_asks() {
 }
 
 #[test]
+fn keys_that_live_long_do_not_delay_the_expiry_in_another_database() {
+    let server = Server::start();
+    let mut client = server.connect();
+    // A search that walked these keys first would take two minutes.
+    let sessions = "for n = 1, 80000 do redis.call('SET', n, 1, 'EX', 86400) end";
+    text(&mut client, &["EVAL", sessions, "0"]);
+    text(&mut client, &["SELECT", "1"]);
+    text(&mut client, &["HSETEX", "hash", "PX", "1", "FIELDS", "1", "field", "value"]);
+    assert_eq!(fill(&mut client, 500, &["PX", "1"]), 500);
+    until("all due keys are removed", || text(&mut client, &["DBSIZE"]) == ":0\r\n");
+}
+
+#[test]
 fn active_expiry_can_be_switched_off() {
     let server = Server::start_with(&[("enable-debug-command", "local"), ("hz", "500")]);
     let mut client = server.connect();

@@ -29,7 +29,7 @@ use base::UnixMs;
 use base::buffer::{Buffer, Shared};
 use wire::thin::{Address, OWN_ALIGNMENT, ThinBytes};
 
-use super::{Item, hash_of, prefetch_line};
+use super::{Fixed, Item, hash_of, prefetch_line};
 use crate::defrag::{Cursor, Mover};
 use crate::memory::heap;
 use crate::value::{Body, INLINE_BYTES_MAX, Kind, StringRef, Value};
@@ -619,8 +619,14 @@ impl Entry {
         self.head().flags & IN_STRAND != 0
     }
 
-    #[inline]
+    /// Also pins the order of a collection's table, because a strand notes positions.
     pub(crate) fn set_in_strand(&mut self, is_in_strand: bool) {
+        match self.form() {
+            form::HASH => self.edit(|hash: &mut Hash| hash.set_pinned(is_in_strand)),
+            form::SET => self.edit(|set: &mut Set| set.set_pinned(is_in_strand)),
+            form::ZSET => self.edit(|zset: &mut Zset| zset.set_pinned(is_in_strand)),
+            _ => {}
+        }
         let head = self.head_mut();
         head.flags = (head.flags & !IN_STRAND) | if is_in_strand { IN_STRAND } else { 0 };
     }
@@ -694,6 +700,7 @@ impl Drop for Entry {
 
 impl Item for Entry {
     type Key = [u8];
+    type Order = Fixed;
 
     fn hash(&self) -> u64 {
         hash_of(self.key())

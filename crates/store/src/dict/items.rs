@@ -9,7 +9,7 @@
 use std::fmt;
 
 use super::block::Block;
-use super::{Item, hash_of};
+use super::{Item, Salted, hash_of};
 use crate::defrag::Mover;
 
 /// A byte string: member of a set.
@@ -37,6 +37,7 @@ impl Bytes {
 
 impl Item for Bytes {
     type Key = [u8];
+    type Order = Salted;
 
     fn hash(&self) -> u64 {
         hash_of(self.as_slice())
@@ -118,6 +119,7 @@ impl Pair {
 
 impl Item for Pair {
     type Key = [u8];
+    type Order = Salted;
 
     fn hash(&self) -> u64 {
         hash_of(self.key())
@@ -173,6 +175,7 @@ impl Scored {
 
 impl Item for Scored {
     type Key = [u8];
+    type Order = Salted;
 
     fn hash(&self) -> u64 {
         hash_of(self.member())

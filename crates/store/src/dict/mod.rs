@@ -24,5 +24,5 @@ pub(crate) use hash::hash_of_number;
 pub use hash::{HashSeed, hash_of};
 pub use items::{Bytes, Pair, Scored};
 pub(crate) use packed_box::PackedBox;
-pub use table::{Item, Table};
+pub use table::{Fixed, Item, Order, Salted, Table};
 pub(crate) use table::{position_of, prefetch_line};

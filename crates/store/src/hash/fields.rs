@@ -101,6 +101,12 @@ impl Fields {
         }
     }
 
+    pub(super) fn set_pinned(&mut self, is_pinned: bool) {
+        if let Form::Hashtable(table) = &mut self.form {
+            table.set_pinned(is_pinned);
+        }
+    }
+
     /// The memory of the compact form, which an entry may keep inline.
     #[inline]
     pub(super) fn storage(&mut self) -> Option<&mut ThinBytes> {

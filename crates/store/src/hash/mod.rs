@@ -129,6 +129,11 @@ impl Hash {
         self.fields().table()
     }
 
+    /// See [`Table::set_pinned`].
+    pub(crate) fn set_pinned(&mut self, is_pinned: bool) {
+        self.fields_mut().set_pinned(is_pinned);
+    }
+
     /// The memory of the compact form, which an entry may keep inline.
     #[inline]
     pub(crate) fn storage(&mut self) -> Option<&mut ThinBytes> {

@@ -83,14 +83,7 @@ impl<'a> Visible<'a> {
     /// `count` different fields, or all.
     pub fn random_distinct(self, count: usize, rng: &mut Rng) -> Vec<Entry<'a>> {
         if self.has_due {
-            let mut shown: Vec<Entry<'a>> = self.iter().collect();
-            let length = shown.len();
-            let count = count.min(length);
-            for at in 0..count {
-                shown.swap(at, at + rng.index(length - at));
-            }
-            shown.truncate(count);
-            return shown;
+            return pick::shuffled(self.iter().collect(), count, rng);
         }
         let draw = |rng: &mut Rng| self.hash.random(rng);
         pick::distinct(self.len(), count, rng, self.iter(), draw, |entry| entry.0)

@@ -17,9 +17,10 @@
 //! - by the walk, if its position is not done ahead;
 //! - before the first change to anything at its position.
 //!
-//! The position of an element is the upper part of its hash, which nothing changes; that of a piece of a string is its
-//! number, spread over as many bits. Order in a table means nothing, so elements may come in any order. The positions
-//! that are done ahead stand in a table in their own order, so that the walk finds them one beside the other. Lists and streams have no strands: their nodes
+//! The position of an element follows from its hash, and the table keeps its order while the strand is open. The
+//! position of a piece of a string is its number, spread over as many bits. Order in a table means nothing, so elements
+//! may come in any order. The positions that are done ahead stand in a table in their own order, so that the walk finds
+//! them one beside the other. Lists and streams have no strands: their nodes
 //! are shared with the sink instead ([`crate::List::share`]).
 //!
 //! Invariants
@@ -37,7 +38,7 @@ use hashbrown::HashMap;
 use wire::listpack::Element;
 
 use super::{Bounds, SnapshotSink};
-use crate::dict::{Bytes, Entry, Item, Pair, Scored, Table, hash_of, hash_of_number, position_of};
+use crate::dict::{Bytes, Entry, Fixed, Item, Pair, Scored, Table, hash_of, hash_of_number};
 use crate::graveyard::Graveyard;
 use crate::hash::Hash;
 use crate::slots::Place;
@@ -101,6 +102,7 @@ struct Position(u64);
 
 impl Item for Position {
     type Key = u64;
+    type Order = Fixed;
 
     fn hash(&self) -> u64 {
         hash_in_order(self.0)
@@ -184,6 +186,17 @@ impl<'a> Large<'a> {
         }
     }
 
+    /// The position of an element, as a cursor of its table.
+    fn position_of(self, key: &[u8]) -> u64 {
+        let hash = hash_of(key);
+        match self {
+            Large::Hash(_, table) => table.cursor_of(hash),
+            Large::Set(table) => table.cursor_of(hash),
+            Large::Zset(table) => table.cursor_of(hash),
+            Large::String(_) => unreachable!("a string has no elements"),
+        }
+    }
+
     /// Visits what is in one bucket from position `cursor` on; returns the next cursor, 0 at the end, and how much of
     /// a slice this was, in elements.
     fn scan(
@@ -196,7 +209,7 @@ impl<'a> Large<'a> {
         let mut passed = 1;
         let mut is_due = |key: &[u8]| {
             passed += 1;
-            course.ahead.is_empty() || !course.is_ahead(position_of(hash_of(key)))
+            course.ahead.is_empty() || !course.is_ahead(self.position_of(key))
         };
         let next = match self {
             Large::Hash(hash, table) => table.scan(cursor, |pair| {
@@ -399,7 +412,7 @@ impl Strands {
         let value = Large::of(entry.value()).expect("a table stays a table, a string a string");
         let strand = self.open.get_mut(&id).expect("keys lead to strands that are open");
         let mut pass = |position: u64| strand.course.pass(id, value, position, bounds, sink);
-        let mut pass_key = |key: &[u8]| pass(position_of(hash_of(key)));
+        let mut pass_key = |key: &[u8]| pass(value.position_of(key));
         match change {
             Change::Elements(keys) => keys.iter().for_each(|key| pass_key(key)),
             Change::Pairs(pairs) => pairs.iter().step_by(2).for_each(|field| pass_key(field)),

@@ -152,6 +152,13 @@ impl Zset {
         }
     }
 
+    /// See [`Table::set_pinned`].
+    pub(crate) fn set_pinned(&mut self, is_pinned: bool) {
+        if let Form::Skiplist(ranked) = &mut self.form {
+            ranked.table.set_pinned(is_pinned);
+        }
+    }
+
     /// The memory of the compact form, which an entry may keep inline.
     #[inline]
     pub(crate) fn storage(&mut self) -> Option<&mut ThinBytes> {

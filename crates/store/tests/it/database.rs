@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::{Slot, SlotSet, UnixMs};
-use store::expire::{Expirer, FieldExpirer};
+use store::expire::Expirer;
 use store::{Db, Place, Rng, Store};
 use wire::effect::{Effect, End, Expiry};
 
@@ -167,18 +167,15 @@ fn the_expirer_names_every_due_key_in_one_round() {
         set(&mut store, &format!("{n}"), expiry);
     }
     let (mut expirer, mut due, mut examined) = (Expirer::default(), Vec::new(), 0);
-    loop {
+    while examined < 2_000 {
         let before = due.len();
-        let slice = expirer.slice(&store, UnixMs(1_500), 100, &mut due);
+        let slice = expirer.keys(&store, 0, UnixMs(1_500), 100, &mut due);
         examined += slice.examined;
         assert!(slice.examined < 200, "a slice is bounded");
         assert_eq!(slice.due, due.len() - before);
         for key in &due[before..] {
             assert!(key.expiry <= UnixMs(1_500));
-            store.apply(key.db, &Effect::Delete { key: &key.key }).unwrap();
-        }
-        if slice.is_round {
-            break;
+            store.apply(0, &Effect::Delete { key: &key.key }).unwrap();
         }
     }
     // 0..=1500 without the multiples of 3.
@@ -223,36 +220,32 @@ fn an_entry_is_found_by_the_place_of_its_key() {
     assert_eq!(keys(Place::of(b"none")).count(), 0);
 }
 
-/// Whatever database a slice ends in, the next one finds what is left: each takes its budget as long as there is so much.
+/// A hash with many due fields does not wait for a round through all other hashes.
 #[test]
 fn the_expirer_of_fields_takes_its_budget_in_each_slice() {
     let mut store = new_store();
     let fields: Vec<String> = (0..300).map(|n| format!("f{n}")).collect();
     let pairs = fields.iter().flat_map(|field| [field.as_bytes(), b"v"]).collect();
-    store.apply(1, &Effect::HashSet { key: b"large", pairs }).unwrap();
+    store.apply(0, &Effect::HashSet { key: b"large", pairs }).unwrap();
     let timed = |at: u64| fields.iter().map(|field| (UnixMs(at), field.as_bytes())).collect();
-    store.apply(1, &Effect::HashExpire { key: b"large", fields: timed(10) }).unwrap();
-    for n in 0..50 {
+    store.apply(0, &Effect::HashExpire { key: b"large", fields: timed(10) }).unwrap();
+    for n in 0..500 {
         let (key, pairs) = (format!("h{n}"), vec![b"f".as_slice(), b"v"]);
         store.apply(0, &Effect::HashSet { key: key.as_bytes(), pairs }).unwrap();
         let fields = vec![(UnixMs(90), b"f".as_slice())];
         store.apply(0, &Effect::HashExpire { key: key.as_bytes(), fields }).unwrap();
     }
-    let (mut expirer, mut taken) = (FieldExpirer::default(), Vec::new());
-    loop {
+    let (mut expirer, mut taken) = (Expirer::default(), Vec::new());
+    while store.db(0).get(b"large").is_some() {
         let mut due = Vec::new();
-        let slice = expirer.slice(&store, UnixMs(50), 64, &mut due);
+        let slice = expirer.fields(&store, 0, UnixMs(50), 64, &mut due);
         for hash in due {
             let fields = hash.fields.iter().map(|field| &**field).collect();
-            store.apply(hash.db, &Effect::HashDelete { key: &hash.key, fields }).unwrap();
+            store.apply(0, &Effect::HashDelete { key: &hash.key, fields }).unwrap();
+            expirer.repeat_fields(0);
         }
         taken.push(slice.due);
-        if slice.due == 0 {
-            break;
-        }
     }
-    taken.retain(|count| *count > 0);
-    assert_eq!(taken, [64, 64, 64, 64, 44]);
-    assert!(store.db(1).is_empty());
-    assert_eq!(store.db(0).volatile_hashes_len(), 50);
+    assert!(taken.into_iter().skip_while(|count| *count == 0).eq([64, 64, 64, 64, 44]));
+    assert_eq!(store.db(0).volatile_hashes_len(), 500);
 }

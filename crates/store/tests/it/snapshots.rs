@@ -453,3 +453,26 @@ fn an_image_that_is_given_up_lets_large_values_go() {
     assert!(finish(&mut store));
     assert!(*image.lock().unwrap() == expect);
 }
+
+/// A part of another set's scan makes a table change its order, but not while an image walks that table.
+#[test]
+fn a_large_value_is_exact_while_its_elements_crowd() {
+    let mut store = store_of_large_values();
+    let others: Vec<[u8; 4]> = (ELEMENTS..60_000).map(element).collect();
+    let mut all = store::Set::new();
+    others.iter().for_each(|member| _ = all.add(member, &store.thresholds()));
+    let (mut part, mut cursor) = (Vec::new(), 0);
+    while part.len() < 500 {
+        cursor = all.scan(cursor, |member| part.push(member.to_vec()));
+    }
+    let expect = Model::of(&store);
+    let image = begin_in(&mut store, LARGE);
+    for member in &part {
+        store.apply(0, &Effect::SetAdd { key: b"set", members: vec![member] }).unwrap();
+        store.apply(0, &Effect::HashSet { key: b"hash", pairs: vec![member, b"new"] }).unwrap();
+        store.apply(0, &Effect::ZsetAdd { key: b"zset", members: vec![(1.0, member)] }).unwrap();
+        assert!(matches!(store.walk(5), Progress::Walking));
+    }
+    assert!(finish(&mut store));
+    assert!(*image.lock().unwrap() == expect);
+}

@@ -476,14 +476,14 @@ impl<T> Buckets<T> {
         }
     }
 
-    /// Adds an item to chain `index`; an equal one is not looked for.
+    /// Adds an item to chain `index`; an equal one is not looked for. `true`: the chain got another bucket.
     #[inline]
-    pub(super) fn insert(&mut self, index: u32, tag: u8, item: T) {
+    pub(super) fn insert(&mut self, index: u32, tag: u8, item: T) -> bool {
         let mut bucket = self.bucket_mut(index);
         loop {
             if let Some(cell) = bucket.vacant() {
                 bucket.put(cell, tag, item);
-                return;
+                return false;
             }
             if !bucket.is_linked() {
                 break;
@@ -498,6 +498,13 @@ impl<T> Buckets<T> {
         overflow.put(1, tag, item);
         bucket.set_link(Some(added));
         self.allocated += 1;
+        true
+    }
+
+    /// The number of overflow buckets in chain `index`.
+    #[inline]
+    pub(super) fn overflows(&self, index: u32) -> usize {
+        std::iter::successors(self.bucket(index).next(), |bucket| bucket.next()).count()
     }
 
     /// Takes the item of chain `index` with this tag that `is` accepts.

@@ -16,10 +16,12 @@
 //! - `frontier` is the start of old bucket `next`; the old buckets before it are empty. New buckets
 //!   exist as far as the frontier has come, old ones from it on.
 //! - A scan cursor is a position, so it means the same before and after any resize.
+//! - Insertions make no long chains in a collection, in whatever [`order`] the items come.
 //! - No two items are equal, unless the owner inserts them with [`Table::insert_new`].
 
 mod buckets;
 mod grow;
+mod order;
 mod scan;
 #[cfg(test)]
 mod tests;
@@ -27,11 +29,14 @@ mod tests;
 pub(crate) use buckets::prefetch_line;
 use buckets::{Buckets, tag_of};
 use grow::{AT_ONCE_BUCKETS_MAX, BUCKETS_MOVED_PER_CHANGE};
+pub use order::{Fixed, Order, Salted};
 
 /// What a [`Table`] holds: an owning pointer of 6 bytes, or a number of 8 bytes. An item has no padding.
 pub trait Item {
     /// What an item is looked up by.
     type Key: ?Sized;
+    /// Whether a table of such items may change its order.
+    type Order: Order;
 
     /// The hash of the item's key, from [`hash_of`](super::hash_of) or as well mixed.
     fn hash(&self) -> u64;
@@ -49,6 +54,7 @@ pub struct Table<T: Item> {
     buckets: Buckets<T>,
     length: usize,
     moving: Option<Box<Moving<T>>>,
+    order: T::Order,
 }
 
 /// The rest of the array that a table is leaving.
@@ -64,7 +70,7 @@ struct Moving<T> {
 /// Bits of a position.
 const POSITION_BITS: u32 = 48;
 
-/// Where a hash stands in hash order: the cursor of [`Table::scan`] that comes to its items next.
+/// Where a hash stands in the first order of all tables.
 #[inline]
 pub(crate) fn position_of(hash: u64) -> u64 {
     hash >> (64 - POSITION_BITS)
@@ -88,17 +94,21 @@ impl<T: Item> Default for Table<T> {
 
 impl<T: Item> Table<T> {
     pub const fn new() -> Table<T> {
-        Table { buckets: Buckets::EMPTY, length: 0, moving: None }
+        Table::of(Buckets::EMPTY, T::Order::FIRST)
+    }
+
+    const fn of(buckets: Buckets<T>, order: T::Order) -> Table<T> {
+        Table { buckets, length: 0, moving: None, order }
     }
 
     /// An empty table with room for `items`.
     pub fn with_capacity(items: usize) -> Table<T> {
-        Table { buckets: Buckets::new(grow::fitting::<T>(items)), length: 0, moving: None }
+        Table::of(Buckets::new(grow::fitting::<T>(items)), T::Order::FIRST)
     }
 
     /// An empty table that will hold `items` in as many buckets as if they had come one by one.
     pub fn fitting(items: usize) -> Table<T> {
-        Table { buckets: Buckets::new(grow::reached::<T>(items)), length: 0, moving: None }
+        Table::of(Buckets::new(grow::reached::<T>(items)), T::Order::FIRST)
     }
 
     #[inline]
@@ -148,7 +158,7 @@ impl<T: Item> Table<T> {
         if self.length == 0 {
             return None;
         }
-        let (buckets, index) = self.home(position_of(hash));
+        let (buckets, index) = self.home(self.order.position_of(hash));
         buckets.find(index, tag_of(hash), |item| item.is(key))
     }
 
@@ -158,7 +168,7 @@ impl<T: Item> Table<T> {
         if self.length == 0 {
             return None;
         }
-        let (buckets, index) = self.home_mut(position_of(hash));
+        let (buckets, index) = self.home_mut(self.order.position_of(hash));
         buckets.find_mut(index, tag_of(hash), |item| item.is(key))
     }
 
@@ -168,7 +178,7 @@ impl<T: Item> Table<T> {
         if self.length == 0 {
             return None;
         }
-        let (buckets, index) = self.home_mut(position_of(hash));
+        let (buckets, index) = self.home_mut(self.order.position_of(hash));
         buckets.find_mut(index, tag_of(hash), is)
     }
 
@@ -176,7 +186,7 @@ impl<T: Item> Table<T> {
     #[inline]
     pub fn prefetch(&self, hash: u64) {
         if self.length != 0 {
-            let (buckets, index) = self.home(position_of(hash));
+            let (buckets, index) = self.home(self.order.position_of(hash));
             buckets.prefetch(index);
         }
     }
@@ -186,7 +196,7 @@ impl<T: Item> Table<T> {
     #[inline]
     pub fn prefetch_items(&self, hash: u64) -> bool {
         self.length != 0 && {
-            let (buckets, index) = self.home(position_of(hash));
+            let (buckets, index) = self.home(self.order.position_of(hash));
             buckets.prefetch_items(index, tag_of(hash))
         }
     }
@@ -195,7 +205,7 @@ impl<T: Item> Table<T> {
     #[inline]
     pub fn prefetch_overflow_items(&self, hash: u64) {
         if self.length != 0 {
-            let (buckets, index) = self.home(position_of(hash));
+            let (buckets, index) = self.home(self.order.position_of(hash));
             buckets.prefetch_overflow_items(index, tag_of(hash));
         }
     }
@@ -206,8 +216,11 @@ impl<T: Item> Table<T> {
         if self.buckets.count() == 0 {
             self.buckets = Buckets::new(1);
         }
-        let (buckets, index) = self.home_mut(position_of(hash));
-        buckets.insert(index, tag_of(hash), item);
+        let position = self.order.position_of(hash);
+        let (buckets, index) = self.home_mut(position);
+        if buckets.insert(index, tag_of(hash), item) {
+            self.spread_if_crowded(position);
+        }
         self.length += 1;
         if self.moving.is_some() {
             self.step(BUCKETS_MOVED_PER_CHANGE);
@@ -221,11 +234,11 @@ impl<T: Item> Table<T> {
         if self.length == 0 {
             return None;
         }
-        let (buckets, index) = self.home_mut(position_of(hash));
+        let (buckets, index) = self.home_mut(self.order.position_of(hash));
         let item = buckets.remove(index, tag_of(hash), |item| item.is(key))?;
         self.length -= 1;
         if self.length == 0 {
-            *self = Table::new();
+            *self = Table::of(Buckets::EMPTY, self.order);
         } else if self.moving.is_some() {
             self.step(BUCKETS_MOVED_PER_CHANGE);
         } else if grow::is_sparse::<T>(self.length, self.buckets.count()) {
@@ -249,13 +262,13 @@ impl<T: Item> Table<T> {
                 moving.old.prefetch_after(index + 1);
                 moving.old.prefetch_all(index + 1);
             }
-            let new = &mut self.buckets;
+            let (new, order) = (&mut self.buckets, self.order);
             // What the frontier passes must exist, also where no item goes.
             moving.frontier = start_of(index + 1, count);
             new.provide(index_of(moving.frontier - 1, new.count()));
             moving.old.drain(index, |item| {
                 let hash = item.hash();
-                new.insert(index_of(position_of(hash), new.count()), tag_of(hash), item);
+                new.insert(index_of(order.position_of(hash), new.count()), tag_of(hash), item);
             });
             moving.old.release(index);
             moving.next = index + 1;

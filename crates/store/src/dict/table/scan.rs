@@ -1,52 +1,48 @@
 //! Ways through a whole table: scan by cursor, iteration, random items.
 
-use super::{Item, POSITION_BITS, Table, position_of, start_of};
+use super::{Item, Order, POSITION_BITS, Table, start_of};
 use crate::defrag::{Cursor, Mover};
 use crate::dict::PackedBox;
 use crate::rng::Rng;
 
 /// A random pick looks for one of so many cells in a chain; at a load of 7.5 one chain in 25,000 is longer.
 const CHAIN_CELLS: u64 = 20;
-/// Failed picks after which the next item in hash order is taken instead.
-const PICKS_MAX: u32 = 256;
+/// Failed picks, beyond one for each bucket, after which the items are counted off instead.
+const PICKS_MAX: u64 = 256;
 
 impl<T: Item> Table<T> {
-    /// Visits the items of one bucket, from position `cursor` (0 at first), and returns the cursor to go on
-    /// with: 0 at the end, else greater than `cursor` and below 2^48.
+    /// Visits the items of one bucket, from `cursor` (0 at first), and returns the cursor to go on
+    /// with: 0 at the end, else below 2^52, and below 2^48 in a table with a [`Fixed`](super::Fixed) order.
     ///
     /// Whatever happens to the table between two calls, an item that is in it from the first call to
-    /// the last is visited exactly once. Any number is a valid cursor.
+    /// the last is visited: exactly once, unless the table changes its order. Any number is a valid cursor.
     pub fn scan(&self, cursor: u64, mut visit: impl FnMut(&T)) -> u64 {
-        if self.is_empty() || cursor >> POSITION_BITS != 0 {
-            return 0;
-        }
-        let next = self.behind(cursor);
-        self.prefetch_scan(cursor, next);
-        let (buckets, index) = self.home(cursor);
-        let inside = start_of(index, buckets.count()) < cursor;
+        let Some(position) = self.position_at(cursor) else { return 0 };
+        let next = self.behind(position);
+        self.prefetch_scan(position, next);
+        let (buckets, index) = self.home(position);
+        let inside = start_of(index, buckets.count()) < position;
         for item in buckets.chain(index) {
-            if !inside || position_of(item.hash()) >= cursor {
+            if !inside || self.order.position_of(item.hash()) >= position {
                 visit(item);
             }
         }
-        next
+        if next == 0 { 0 } else { self.cursor_at(next) }
     }
 
     /// As [`scan`](Self::scan). The visitor must leave the keys of the items alone.
     pub fn scan_mut(&mut self, cursor: u64, mut visit: impl FnMut(&mut T)) -> u64 {
-        if self.is_empty() || cursor >> POSITION_BITS != 0 {
-            return 0;
-        }
-        let next = self.behind(cursor);
-        self.prefetch_scan(cursor, next);
-        let (buckets, index) = self.home_mut(cursor);
-        let inside = start_of(index, buckets.count()) < cursor;
+        let Some(position) = self.position_at(cursor) else { return 0 };
+        let (next, order) = (self.behind(position), self.order);
+        self.prefetch_scan(position, next);
+        let (buckets, index) = self.home_mut(position);
+        let inside = start_of(index, buckets.count()) < position;
         buckets.visit_mut(index, |item| {
-            if !inside || position_of(item.hash()) >= cursor {
+            if !inside || order.position_of(item.hash()) >= position {
                 visit(item);
             }
         });
-        next
+        if next == 0 { 0 } else { self.cursor_at(next) }
     }
 
     /// As [`scan_mut`](Self::scan_mut), and defragments the buckets on its way. `visit` does so for the items.
@@ -56,8 +52,8 @@ impl<T: Item> Table<T> {
         mover: &mut Mover<'m>,
         mut visit: impl FnMut(&mut T, &mut Mover<'m>),
     ) -> u64 {
-        if !self.is_empty() && cursor >> POSITION_BITS == 0 {
-            let (buckets, index) = self.home_mut(cursor);
+        if let Some(position) = self.position_at(cursor) {
+            let (buckets, index) = self.home_mut(position);
             buckets.defrag(index, mover);
         }
         self.scan_mut(cursor, |item| visit(item, mover))
@@ -101,12 +97,12 @@ impl<T: Item> Table<T> {
         if end >> POSITION_BITS == 0 { end } else { 0 }
     }
 
-    /// The items at exactly this position: one, as a rule.
-    pub(crate) fn at_position(&self, position: u64) -> impl Iterator<Item = &T> {
-        let home = (!self.is_empty()).then(|| self.home(position));
+    /// The items at exactly the position of this cursor: one, as a rule.
+    pub(crate) fn at_position(&self, cursor: u64) -> impl Iterator<Item = &T> {
+        let home = self.position_at(cursor).map(|position| self.home(position));
         home.into_iter()
             .flat_map(|(buckets, index)| buckets.chain(index))
-            .filter(move |item| position_of(item.hash()) == position)
+            .filter(move |item| self.cursor_of(item.hash()) == cursor)
     }
 
     /// All items, in no order that means anything.
@@ -117,8 +113,9 @@ impl<T: Item> Table<T> {
             .flat_map(|buckets| buckets.existing().flat_map(|index| buckets.chain(index)))
     }
 
-    /// A random item, each with the same chance (but for chains that are longer than
-    /// 20 items). `None` when the table is empty.
+    /// A random item, each with the same chance. `None` when the table is empty.
+    ///
+    /// Removals in the order of a scan leave few, long chains. The items of such a chain share its chance.
     pub fn random(&self, rng: &mut Rng) -> Option<&T> {
         if self.is_empty() {
             return None;
@@ -127,20 +124,22 @@ impl<T: Item> Table<T> {
         // lengths, and, while the table moves, for different counts.
         let old_count = self.moving.as_ref().map_or(0, |moving| moving.old.count());
         let count_max = u64::from(self.buckets.count().max(old_count));
-        for _ in 0..PICKS_MAX {
+        for _ in 0..PICKS_MAX + count_max {
             let (buckets, index) = self.home(rng.next_u64() >> (64 - POSITION_BITS));
-            let cell = rng.below(CHAIN_CELLS * count_max / u64::from(buckets.count()));
+            let mut cells = CHAIN_CELLS;
+            if buckets.overflows(index) > 1 {
+                cells = cells.max(buckets.chain(index).count() as u64);
+            }
+            let cell = rng.below(cells * count_max / u64::from(buckets.count()));
             if let Some(item) = buckets.chain(index).nth(cell as usize) {
                 return Some(item);
             }
         }
-        let mut found = None;
-        self.sample(rng, 1, |item| found = Some(item));
-        found.or_else(|| self.iter().next())
+        self.iter().nth(rng.index(self.length))
     }
 
     /// Visits up to `count` items that stand next to each other from a random place on: cheap, and
-    /// random enough for eviction. Looks at no more than 16 + `count` buckets.
+    /// random enough for eviction. Visits at least one item, unless the table is empty or `count` is 0.
     pub fn sample<'t>(&'t self, rng: &mut Rng, count: usize, mut visit: impl FnMut(&'t T)) {
         if self.is_empty() {
             return;
@@ -162,8 +161,11 @@ impl<T: Item> Table<T> {
             is_wrapped |= position == 0;
             let end = self.behind(position);
             if is_wrapped && (end == 0 || end > start) {
-                return;
+                break;
             }
+        }
+        if left == count {
+            self.random(rng).into_iter().for_each(visit);
         }
     }
 }

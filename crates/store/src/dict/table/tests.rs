@@ -122,7 +122,8 @@ fn every_number_is_a_valid_cursor() {
     for _ in 0..1_000 {
         let cursor = rng.next_u64() >> rng.below(64);
         let next = table.scan(cursor, |_| {});
-        assert!(next == 0 || next > cursor);
+        let is_of_another_order = cursor >> POSITION_BITS != 0;
+        assert!(next == 0 || next > cursor || is_of_another_order && next == table.scan(0, |_| {}));
     }
     assert_eq!(table.scan(u64::MAX, |_| {}), 0);
     assert_eq!(Table::<Pair>::new().scan(5, |_| {}), 0);
@@ -148,6 +149,62 @@ fn random_picks_are_even_also_while_moving() {
     // A hundred picks each on average; the standard deviation is 10.
     assert!(counts.iter().all(|&count| (45..=160).contains(&count)), "{counts:?}");
     assert!(Table::<Pair>::new().random(&mut rng).is_none());
+}
+
+fn table_of(numbers: impl IntoIterator<Item = u64>) -> Table<Pair> {
+    let mut table = Table::new();
+    numbers.into_iter().for_each(|number| insert(&mut table, number, b""));
+    table
+}
+
+fn longest_chain(table: &mut Table<Pair>) -> usize {
+    table.step(u32::MAX);
+    table.buckets.existing().map(|index| table.buckets.chain(index).count()).max().unwrap()
+}
+
+#[test]
+#[cfg_attr(miri, ignore)]
+fn a_part_of_a_scan_makes_no_long_chains() {
+    let all = scan_all(&table_of(0..60_000));
+    let mut part = table_of(all[..6_000].iter().copied());
+    let mut inner = table_of(scan_all(&part)[..600].iter().copied());
+    let mut mixed = table_of((100_000..101_000).chain(all[..2_000].iter().copied()));
+    for (table, length) in [(&mut part, 6_000), (&mut inner, 600), (&mut mixed, 3_000)] {
+        assert!(longest_chain(table) < 30, "{} of {length}", longest_chain(table));
+        let numbers = scan_all(table);
+        assert_eq!(numbers.len(), length);
+        assert!(numbers.iter().all(|number| get(table, *number).is_some()));
+    }
+}
+
+#[test]
+#[cfg_attr(miri, ignore)]
+fn a_scan_misses_nothing_when_the_table_changes_its_order() {
+    let all = scan_all(&table_of(1_000..60_000));
+    let (mut table, mut seen, mut cursor) = (table_of(0..1_000), BTreeSet::new(), 0);
+    while seen.len() < 500 {
+        cursor = table.scan(cursor, |pair| _ = seen.insert(number_of(pair)));
+    }
+    all[..500].iter().for_each(|number| insert(&mut table, *number, b""));
+    assert_eq!(table.order.number(), 1);
+    while cursor != 0 {
+        cursor = table.scan(cursor, |pair| _ = seen.insert(number_of(pair)));
+    }
+    assert!((0..1_000).all(|number| seen.contains(&number)));
+}
+
+#[test]
+#[cfg_attr(miri, ignore)]
+fn picks_reach_all_items_that_removals_in_the_order_of_a_scan_have_left() {
+    let (mut table, mut rng) = (table_of(0..60_000), Rng::new(2));
+    scan_all(&table)[300..].iter().for_each(|number| drop(remove(&mut table, *number)));
+    assert!(longest_chain(&mut table) > 100);
+    let (mut picked, mut sampled) = (BTreeSet::new(), 0);
+    for _ in 0..6_000 {
+        picked.extend(table.random(&mut rng).map(number_of));
+        table.sample(&mut rng, 1, |_| sampled += 1);
+    }
+    assert_eq!((picked.len(), sampled), (300, 6_000));
 }
 
 #[test]
@@ -219,6 +276,7 @@ fn items_are_dropped_with_their_table() {
     struct Counted(Box<(u64, Rc<()>)>);
     impl Item for Counted {
         type Key = u64;
+        type Order = Salted;
         fn hash(&self) -> u64 {
             hash_of(&self.0.0.to_le_bytes())
         }
@@ -246,6 +304,7 @@ fn equal_hashes_are_told_apart_by_their_keys() {
     struct Same(Box<u64>);
     impl Item for Same {
         type Key = u64;
+        type Order = Salted;
         fn hash(&self) -> u64 {
             42 << 40
         }
