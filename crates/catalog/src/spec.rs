@@ -368,7 +368,7 @@ impl Group {
 pub struct Docs {
     pub summary: &'static str,
     pub since: &'static str,
-    /// Empty when the reference gives none.
+    /// Empty if the cost has no useful bound.
     pub complexity: &'static str,
     /// Version and what changed in it.
     pub history: &'static [(&'static str, &'static str)],

@@ -6,8 +6,12 @@ use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 pub(super) const ROWS: &[CommandSpec] = &[
     row("bitcount", -2, &[F::Readonly], &[C::Bitmap])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("2.6.0", "O(N)", "Counts the number of set bits (population counting) in a string.")
-        .history(&[("7.0.0", "Added the `BYTE|BIT` option.")])
+        .docs(
+            "2.6.0",
+            "O(N) for N bytes in the range.",
+            "Counts the 1 bits of a string, or of a range of that string.",
+        )
+        .history(&[("7.0.0", "A range may count bits instead of bytes.")])
         .arguments(&[
             key("key", 0),
             block(
@@ -24,11 +28,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("bitfield", -2, &[F::Write, F::Denyoom], &[C::Bitmap])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update, K::VariableFlags])
-            .notes("This command allows both access and modification of the key")])
+            .notes("GET reads the key. SET and INCRBY also write it.")])
         .docs(
             "3.2.0",
-            "O(1) for each subcommand specified",
-            "Performs arbitrary bitfield integer operations on strings.",
+            "O(N) for N operations.",
+            "Reads, writes and increments integers of any width at bit offsets of a string.",
         )
         .arguments(&[
             key("key", 0),
@@ -79,8 +83,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "6.0.0",
-            "O(1) for each subcommand specified",
-            "Performs arbitrary read-only bitfield integer operations on strings.",
+            "O(N) for N operations.",
+            "Reads integers of any width at bit offsets of a string. Replicas accept this form.",
         )
         .arguments(&[
             key("key", 0),
@@ -94,8 +98,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(2, ONE, &[K::Ow, K::Update]), at(3, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .docs(
             "2.6.0",
-            "O(N)",
-            "Performs bitwise operations on multiple strings, and stores the result.",
+            "O(N) for N bytes in all inputs.",
+            "Combines strings bit by bit, and writes the outcome to a key.",
         )
         .arguments(&[
             one_of(
@@ -116,8 +120,12 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("bitpos", -3, &[F::Readonly], &[C::Bitmap])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("2.8.7", "O(N)", "Finds the first set (1) or clear (0) bit in a string.")
-        .history(&[("7.0.0", "Added the `BYTE|BIT` option.")])
+        .docs(
+            "2.8.7",
+            "O(N) for N bytes before the found bit.",
+            "Gives the offset of the first 1 bit or 0 bit of a string.",
+        )
+        .history(&[("7.0.0", "A range may count bits instead of bytes.")])
         .arguments(&[
             key("key", 0),
             integer("bit"),
@@ -141,15 +149,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("getbit", 3, &[F::Readonly, F::Fast], &[C::Bitmap])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("2.2.0", "O(1)", "Returns a bit value by offset.")
+        .docs("2.2.0", "O(1)", "Reads one bit of a string. Bits after the end are 0.")
         .arguments(&[key("key", 0), integer("offset")]),
     row("setbit", 4, &[F::Write, F::Denyoom], &[C::Bitmap])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
             "2.2.0",
-            "O(1)",
-            "Sets or clears the bit at offset of the string value. Creates the key if it \
-             doesn't exist.",
+            "O(1), plus the bytes by which the string grows.",
+            "Writes one bit of a string, and gives the old bit. The string grows as needed.",
         )
         .arguments(&[key("key", 0), integer("offset"), integer("value")]),
 ];

@@ -7,150 +7,127 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("asking", 1, &[F::Fast], &[C::Connection]).docs(
         "3.0.0",
         "O(1)",
-        "Signals that a cluster client is following an -ASK redirect.",
+        "Marks the next command as the result of an ASK redirect.",
     ),
     row("cluster", -2, &[], &[]).docs(
         "3.0.0",
-        "Depends on subcommand.",
-        "A container for Redis Cluster commands.",
+        "That of the subcommand.",
+        "Groups the subcommands that describe shards, slots and nodes.",
     ),
     row("cluster|addslots", -3, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
-        .docs(
-            "3.0.0",
-            "O(N) where N is the total number of hash slot arguments",
-            "Assigns new hash slots to a node.",
-        )
+        .docs("3.0.0", "O(1)", "Is refused: the config servers place slots.")
         .arguments(&[integer("slot").multiple()]),
     row("cluster|addslotsrange", -4, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
-        .docs(
-            "7.0.0",
-            "O(N) where N is the total number of the slots between the start slot and end \
-             slot arguments.",
-            "Assigns new hash slot ranges to a node.",
-        )
+        .docs("7.0.0", "O(1)", "Is refused: the config servers place slots.")
         .arguments(&[block("range", &[integer("start-slot"), integer("end-slot")]).multiple()]),
     row("cluster|bumpepoch", 2, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
         .tips(&["nondeterministic_output"])
-        .docs("3.0.0", "O(1)", "Advances the cluster config epoch."),
+        .docs("3.0.0", "O(1)", "Is refused: the config servers issue epochs."),
     row("cluster|count-failure-reports", 3, &[F::Admin, F::Stale], &[])
         .tips(&["nondeterministic_output"])
         .docs(
             "3.0.0",
-            "O(N) where N is the number of failure reports",
-            "Returns the number of active failure reports active for a node.",
+            "O(N) for N nodes.",
+            "Gives 0 for each known node: only the config servers judge failures.",
         )
         .arguments(&[string("node-id")]),
     row("cluster|countkeysinslot", 3, &[F::Stale], &[])
-        .docs("3.0.0", "O(1)", "Returns the number of keys in a hash slot.")
+        .docs("3.0.0", "O(1)", "Counts the keys that this node holds in a slot.")
         .arguments(&[integer("slot")]),
     row("cluster|delslots", -3, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
-        .docs(
-            "3.0.0",
-            "O(N) where N is the total number of hash slot arguments",
-            "Sets hash slots as unbound for a node.",
-        )
+        .docs("3.0.0", "O(1)", "Is refused: the config servers place slots.")
         .arguments(&[integer("slot").multiple()]),
     row("cluster|delslotsrange", -4, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
-        .docs(
-            "7.0.0",
-            "O(N) where N is the total number of the slots between the start slot and end \
-             slot arguments.",
-            "Sets hash slot ranges as unbound for a node.",
-        )
+        .docs("7.0.0", "O(1)", "Is refused: the config servers place slots.")
         .arguments(&[block("range", &[integer("start-slot"), integer("end-slot")]).multiple()]),
     row("cluster|failover", -2, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
-        .docs("3.0.0", "O(1)", "Forces a replica to perform a manual failover of its master.")
+        .docs("3.0.0", "O(1)", "Is refused: use `pollux instance failover`.")
         .arguments(&[
             one_of("options", &[token("force", "FORCE"), token("takeover", "TAKEOVER")]).optional()
         ]),
     row("cluster|flushslots", 2, &[F::Admin, F::Stale, F::NoAsyncLoading], &[]).docs(
         "3.0.0",
         "O(1)",
-        "Deletes all slots information from a node.",
+        "Is refused: the config servers place slots.",
     ),
     row("cluster|forget", 3, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
-        .docs("3.0.0", "O(1)", "Removes a node from the nodes table.")
+        .docs("3.0.0", "O(1)", "Is refused: the config servers add and remove nodes.")
         .arguments(&[string("node-id")]),
     row("cluster|getkeysinslot", 4, &[F::Stale], &[])
         .tips(&["nondeterministic_output"])
         .docs(
             "3.0.0",
-            "O(N) where N is the number of requested keys",
-            "Returns the key names in a hash slot.",
+            "O(N) for N listed keys.",
+            "Lists keys that this node holds in a slot, up to a count.",
         )
         .arguments(&[integer("slot"), integer("count")]),
     row("cluster|help", 2, &[F::Loading, F::Stale], &[]).docs(
         "5.0.0",
         "O(1)",
-        "Returns helpful text about the different subcommands.",
+        "Lists the subcommands of CLUSTER.",
     ),
     row("cluster|info", 2, &[F::Stale], &[]).tips(&["nondeterministic_output"]).docs(
         "3.0.0",
-        "O(1)",
-        "Returns information about the state of a node.",
+        "O(N) for N shards.",
+        "Reports whether all slots are served, with the numbers of nodes and shards.",
     ),
     row("cluster|keyslot", 3, &[F::Stale], &[])
-        .docs(
-            "3.0.0",
-            "O(N) where N is the number of bytes in the key",
-            "Returns the hash slot for a key.",
-        )
+        .docs("3.0.0", "O(N) for N bytes of the key.", "Gives the slot that a key belongs to.")
         .arguments(&[string("key")]),
     row("cluster|links", 2, &[F::Stale], &[]).tips(&["nondeterministic_output"]).docs(
         "7.0.0",
-        "O(N) where N is the total number of Cluster nodes",
-        "Returns a list of all TCP links to and from peer nodes.",
+        "O(1)",
+        "Gives an empty list: nodes have no cluster bus.",
     ),
     row("cluster|meet", -4, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
-        .docs("3.0.0", "O(1)", "Forces a node to handshake with another node.")
-        .history(&[("4.0.0", "Added the optional `cluster_bus_port` argument.")])
+        .docs("3.0.0", "O(1)", "Is refused: the config servers add and remove nodes.")
+        .history(&[("4.0.0", "Takes the port of the cluster bus.")])
         .arguments(&[
             string("ip"),
             integer("port"),
             integer("cluster-bus-port").since("4.0.0").optional(),
         ]),
-    row("cluster|myid", 2, &[F::Stale], &[]).docs("3.0.0", "O(1)", "Returns the ID of a node."),
+    row("cluster|myid", 2, &[F::Stale], &[]).docs(
+        "3.0.0",
+        "O(1)",
+        "Gives the ID by which CLUSTER NODES names this node.",
+    ),
     row("cluster|myshardid", 2, &[F::Stale], &[]).tips(&["nondeterministic_output"]).docs(
         "7.2.0",
         "O(1)",
-        "Returns the shard ID of a node.",
+        "Gives the ID of this node's shard.",
     ),
     row("cluster|nodes", 2, &[F::Stale], &[]).tips(&["nondeterministic_output"]).docs(
         "3.0.0",
-        "O(N) where N is the total number of Cluster nodes",
-        "Returns the cluster configuration for a node.",
+        "O(N) for N nodes.",
+        "Describes each node in one line: ID, address, role and slots.",
     ),
     row("cluster|replicas", 3, &[F::Admin, F::Stale], &[])
         .tips(&["nondeterministic_output"])
         .docs(
             "5.0.0",
-            "O(N) where N is the number of replicas.",
-            "Lists the replica nodes of a master node.",
+            "O(N) for N nodes.",
+            "Gives the lines of CLUSTER NODES for the replicas of a master.",
         )
         .arguments(&[string("node-id")]),
     row("cluster|replicate", 3, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
-        .docs("3.0.0", "O(1)", "Configure a node as replica of a master node.")
+        .docs("3.0.0", "O(1)", "Is refused: the config servers assign roles.")
         .arguments(&[string("node-id")]),
     row("cluster|reset", -2, &[F::Admin, F::Noscript, F::Stale], &[])
-        .docs(
-            "3.0.0",
-            "O(N) where N is the number of known nodes. The command may execute a \
-             FLUSHALL as a side effect.",
-            "Resets a node.",
-        )
+        .docs("3.0.0", "O(1)", "Is refused: the config servers add and remove nodes.")
         .arguments(&[
             one_of("reset-type", &[token("hard", "HARD"), token("soft", "SOFT")]).optional()
         ]),
     row("cluster|saveconfig", 2, &[F::Admin, F::Stale, F::NoAsyncLoading], &[]).docs(
         "3.0.0",
         "O(1)",
-        "Forces a node to save the cluster configuration to disk.",
+        "Does nothing: the config servers store the topology.",
     ),
     row("cluster|set-config-epoch", 3, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
-        .docs("3.0.0", "O(1)", "Sets the configuration epoch for a new node.")
+        .docs("3.0.0", "O(1)", "Is refused: the config servers issue epochs.")
         .arguments(&[integer("config-epoch")]),
     row("cluster|setslot", -4, &[F::Admin, F::Stale, F::NoAsyncLoading], &[])
-        .docs("3.0.0", "O(1)", "Binds a hash slot to a node.")
+        .docs("3.0.0", "O(1)", "Is refused: use `pollux instance scale` to move slots.")
         .arguments(&[
             integer("slot"),
             one_of(
@@ -165,16 +142,12 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("cluster|shards", 2, &[F::Loading, F::Stale], &[]).tips(&["nondeterministic_output"]).docs(
         "7.0.0",
-        "O(N) where N is the total number of cluster nodes",
-        "Returns the mapping of cluster slots to shards.",
+        "O(N) for N nodes and ranges of slots.",
+        "Describes each shard with its ranges of slots and its nodes.",
     ),
     row("cluster|slaves", 3, &[F::Admin, F::Stale], &[])
         .tips(&["nondeterministic_output"])
-        .docs(
-            "3.0.0",
-            "O(N) where N is the number of replicas.",
-            "Lists the replica nodes of a master node.",
-        )
+        .docs("3.0.0", "O(N) for N nodes.", "The older name of CLUSTER REPLICAS.")
         .deprecated("5.0.0", "`CLUSTER REPLICAS`")
         .arguments(&[string("node-id")]),
     row("cluster|slot-stats", -4, &[F::Loading, F::Stale], &[])
@@ -204,12 +177,12 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .docs(
             "3.0.0",
-            "O(N) where N is the total number of Cluster nodes",
-            "Returns the mapping of cluster slots to nodes.",
+            "O(N) for N ranges of slots.",
+            "Lists each range of slots with the addresses of its master and replicas.",
         )
         .history(&[
-            ("4.0.0", "Added node IDs."),
-            ("7.0.0", "Added additional networking metadata field."),
+            ("4.0.0", "Each node comes with its ID."),
+            ("7.0.0", "Each node comes with a map of further addresses."),
         ])
         .deprecated("7.0.0", "`CLUSTER SHARDS`"),
     row("clusterscan", -2, &[F::Readonly], &[C::Keyspace])
@@ -226,11 +199,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("readonly", 1, &[F::Loading, F::Stale, F::Fast], &[C::Connection]).docs(
         "3.0.0",
         "O(1)",
-        "Enables read-only queries for a connection to a Redis Cluster replica node.",
+        "Lets this connection read from a replica of a shard.",
     ),
     row("readwrite", 1, &[F::Loading, F::Stale, F::Fast], &[C::Connection]).docs(
         "3.0.0",
         "O(1)",
-        "Enables read-write queries for a connection to a Reids Cluster replica node.",
+        "Ends READONLY: a replica redirects this connection's reads again.",
     ),
 ];

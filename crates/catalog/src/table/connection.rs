@@ -13,21 +13,21 @@ pub(super) const ROWS: &[CommandSpec] = &[
     )
     .docs(
         "1.0.0",
-        "O(N) where N is the number of passwords defined for the user",
-        "Authenticates the connection.",
+        "O(N) for N passwords of the user.",
+        "Logs in as a user, or as `default` if only a password is given.",
     )
-    .history(&[("6.0.0", "Added ACL style (username and password).")])
+    .history(&[("6.0.0", "Takes the name of a user.")])
     .arguments(&[string("username").since("6.0.0").optional(), string("password")]),
     row("client", -2, &[], &[]).docs(
         "2.4.0",
-        "Depends on subcommand.",
-        "A container for client connection commands.",
+        "That of the subcommand.",
+        "Groups the subcommands that show and change connections.",
     ),
     row("client|caching", 3, &[F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .docs(
             "6.0.0",
             "O(1)",
-            "Instructs the server whether to track the keys in the next request.",
+            "Decides whether tracking notes the keys that the next command reads.",
         )
         .arguments(&[one_of("mode", &[token("yes", "YES"), token("no", "NO")])]),
     row("client|capa", -3, &[F::Noscript, F::Loading, F::Stale, F::AllowBusy], &[C::Connection])
@@ -36,46 +36,41 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("client|getname", 2, &[F::Noscript, F::Loading, F::Stale], &[C::Connection]).docs(
         "2.6.9",
         "O(1)",
-        "Returns the name of the connection.",
+        "Gives the name that CLIENT SETNAME has set.",
     ),
     row("client|getredir", 2, &[F::Noscript, F::Loading, F::Stale], &[C::Connection]).docs(
         "6.0.0",
         "O(1)",
-        "Returns the client ID to which the connection's tracking notifications are \
-             redirected.",
+        "Gives the ID of the client that receives this connection's invalidations.",
     ),
     row("client|help", 2, &[F::Loading, F::Stale], &[C::Connection]).docs(
         "5.0.0",
         "O(1)",
-        "Returns helpful text about the different subcommands.",
+        "Lists the subcommands of CLIENT.",
     ),
     row("client|id", 2, &[F::Noscript, F::Loading, F::Stale], &[C::Connection]).docs(
         "5.0.0",
         "O(1)",
-        "Returns the unique client ID of the connection.",
+        "Gives the number that identifies this connection.",
     ),
     row("client|import-source", 3, &[F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .docs("8.1.0", "O(1)", "Lets the client use expired keys, in import mode.")
         .arguments(&[one_of("enabled", &[token("on", "ON"), token("off", "OFF")])]),
     row("client|info", 2, &[F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .tips(&["nondeterministic_output"])
-        .docs("6.2.0", "O(1)", "Returns information about the connection."),
+        .docs("6.2.0", "O(1)", "Gives this connection's line of CLIENT LIST."),
     row("client|kill", -3, &[F::Admin, F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .docs(
             "2.4.0",
-            "O(N) where N is the number of client connections",
-            "Terminates open connections.",
+            "O(N) for N clients.",
+            "Disconnects the clients that match an address or some filters.",
         )
         .history(&[
-            ("2.8.12", "Added new filter format."),
-            ("2.8.12", "`ID` option."),
-            ("3.2.0", "Added `master` type in for `TYPE` option."),
-            (
-                "5.0.0",
-                "Replaced `slave` `TYPE` with `replica`. `slave` still supported for backward \
-             compatibility.",
-            ),
-            ("6.2.0", "`LADDR` option."),
+            ("2.8.12", "Takes filters instead of an address."),
+            ("2.8.12", "New filter: ID."),
+            ("3.2.0", "TYPE accepts `master`."),
+            ("5.0.0", "TYPE accepts `replica`, which means the same as `slave`."),
+            ("6.2.0", "New filter: LADDR."),
         ])
         .arguments(&[one_of(
             "filter",
@@ -112,22 +107,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )]),
     row("client|list", -2, &[F::Admin, F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .tips(&["nondeterministic_output"])
-        .docs(
-            "2.4.0",
-            "O(N) where N is the number of client connections",
-            "Lists open connections.",
-        )
+        .docs("2.4.0", "O(N) for N clients.", "Describes each connected client in one line.")
         .history(&[
-            ("2.8.12", "Added unique client `id` field."),
-            ("5.0.0", "Added optional `TYPE` filter."),
-            ("6.0.0", "Added `user` field."),
-            (
-                "6.2.0",
-                "Added `argv-mem`, `tot-mem`, `laddr` and `redir` fields and the optional \
-             `ID` filter.",
-            ),
-            ("7.0.0", "Added `resp`, `multi-mem`, `rbs` and `rbp` fields."),
-            ("7.0.3", "Added `ssub` field."),
+            ("2.8.12", "New in each line: `id`."),
+            ("5.0.0", "New filter: TYPE."),
+            ("6.0.0", "New in each line: `user`."),
+            ("6.2.0", "New filter: ID. New in each line: `laddr`, `redir`, `argv-mem`, `tot-mem`."),
+            ("7.0.0", "New in each line: `resp`, `rbs`, `rbp`, `multi-mem`."),
+            ("7.0.3", "New in each line: `ssub`."),
         ])
         .arguments(&[
             one_of(
@@ -145,19 +132,22 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("client-id").token("ID").since("6.2.0").optional().multiple(),
         ]),
     row("client|no-evict", 3, &[F::Admin, F::Noscript, F::Loading, F::Stale], &[C::Connection])
-        .docs("7.0.0", "O(1)", "Sets the client eviction mode of the connection.")
+        .docs(
+            "7.0.0",
+            "O(1)",
+            "Exempts this connection from the limit `maxmemory-clients`, or ends that.",
+        )
         .arguments(&[one_of("enabled", &[token("on", "ON"), token("off", "OFF")])]),
     row("client|no-touch", 3, &[F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .docs(
             "7.2.0",
             "O(1)",
-            "Controls whether commands sent by the client affect the LRU/LFU of accessed \
-             keys.",
+            "Keeps this connection's reads from counting as uses for eviction, or ends that.",
         )
         .arguments(&[one_of("enabled", &[token("on", "ON"), token("off", "OFF")])]),
     row("client|pause", -3, &[F::Admin, F::Noscript, F::Loading, F::Stale], &[C::Connection])
-        .docs("3.0.0", "O(1)", "Suspends commands processing.")
-        .history(&[("6.2.0", "`CLIENT PAUSE WRITE` mode added along with the `mode` option.")])
+        .docs("3.0.0", "O(1)", "Makes all commands, or only writes, wait for a given time.")
+        .history(&[("6.2.0", "Can pause only the writes.")])
         .arguments(&[
             integer("timeout"),
             one_of("mode", &[token("write", "WRITE"), token("all", "ALL")])
@@ -165,27 +155,31 @@ pub(super) const ROWS: &[CommandSpec] = &[
                 .optional(),
         ]),
     row("client|reply", 3, &[F::Noscript, F::Loading, F::Stale], &[C::Connection])
-        .docs("3.2.0", "O(1)", "Instructs the server whether to reply to commands.")
+        .docs(
+            "3.2.0",
+            "O(1)",
+            "Turns the replies to this connection on or off, or skips the next reply.",
+        )
         .arguments(&[one_of(
             "action",
             &[token("on", "ON"), token("off", "OFF"), token("skip", "SKIP")],
         )]),
     row("client|setinfo", 4, &[F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .docs("7.2.0", "O(1)", "Sets information specific to the client or connection.")
+        .docs("7.2.0", "O(1)", "Records the name or the version of the client's library.")
         .arguments(&[one_of(
             "attr",
             &[string("libname").token("LIB-NAME"), string("libver").token("LIB-VER")],
         )]),
     row("client|setname", 3, &[F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .docs("2.6.9", "O(1)", "Sets the connection name.")
+        .docs("2.6.9", "O(1)", "Gives this connection a name, which CLIENT LIST shows.")
         .arguments(&[string("connection-name")]),
     row("client|tracking", -3, &[F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .docs(
             "6.0.0",
-            "O(1). Some options may introduce additional complexity.",
-            "Controls server-assisted client-side caching for the connection.",
+            "O(1), plus the comparison of the prefixes with each other.",
+            "Turns on or off the invalidation messages for keys that the client caches.",
         )
         .arguments(&[
             one_of("status", &[token("on", "ON"), token("off", "OFF")]),
@@ -198,15 +192,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("client|trackinginfo", 2, &[F::Noscript, F::Loading, F::Stale], &[C::Connection]).docs(
         "6.2.0",
-        "O(1)",
-        "Returns information about server-assisted client-side caching for the \
-             connection.",
+        "O(N) for N prefixes.",
+        "Reports this connection's options of CLIENT TRACKING.",
     ),
     row("client|unblock", -3, &[F::Admin, F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .docs(
             "5.0.0",
-            "O(log N) where N is the number of client connections",
-            "Unblocks a client blocked by a blocking command from a different connection.",
+            "O(1)",
+            "Ends another client's blocking command, as a timeout or with an error.",
         )
         .arguments(&[
             integer("client-id"),
@@ -214,13 +207,9 @@ pub(super) const ROWS: &[CommandSpec] = &[
                 .optional(),
         ]),
     row("client|unpause", 2, &[F::Admin, F::Noscript, F::Loading, F::Stale], &[C::Connection])
-        .docs(
-            "6.2.0",
-            "O(N) Where N is the number of paused clients",
-            "Resumes processing commands from paused clients.",
-        ),
+        .docs("6.2.0", "O(N) for N waiting clients.", "Ends CLIENT PAUSE before its time."),
     row("echo", 2, &[F::Loading, F::Stale, F::Fast], &[C::Connection])
-        .docs("1.0.0", "O(1)", "Returns the given string.")
+        .docs("1.0.0", "O(N) for N bytes.", "Replies with its argument.")
         .arguments(&[string("message")]),
     row(
         "hello",
@@ -228,12 +217,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Noscript, F::Loading, F::Stale, F::Fast, F::NoAuth, F::AllowBusy],
         &[C::Connection],
     )
-    .docs("6.0.0", "O(1)", "Handshakes with the Redis server.")
-    .history(&[(
-        "6.2.0",
-        "`protover` made optional; when called without arguments the command reports \
-             the current connection's context.",
-    )])
+    .docs(
+        "6.0.0",
+        "O(1)",
+        "Chooses the protocol version, and describes the server. Can also log in and set a \
+             name.",
+    )
+    .history(&[("6.2.0", "Without arguments, only describes the connection.")])
     .arguments(&[block(
         "arguments",
         &[
@@ -246,7 +236,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("ping", -1, &[F::Fast], &[C::Connection])
         .properties(&[P::ForSubscribers])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .docs("1.0.0", "O(1)", "Returns the server's liveliness response.")
+        .docs("1.0.0", "O(1)", "Replies with PONG, or with its argument.")
         .arguments(&[string("message").optional()]),
     row(
         "quit",
@@ -255,8 +245,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[C::Connection],
     )
     .properties(&[P::NeverQueued, P::EndsQueue, P::ForSubscribers])
-    .docs("1.0.0", "O(1)", "Closes the connection.")
-    .deprecated("7.2.0", "just closing the connection"),
+    .docs("1.0.0", "O(1)", "Replies with OK, and then disconnects.")
+    .deprecated("7.2.0", "a disconnect by the client"),
     row(
         "reset",
         1,
@@ -264,8 +254,12 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[C::Connection],
     )
     .properties(&[P::NeverQueued, P::EndsQueue, P::ForSubscribers])
-    .docs("6.2.0", "O(1)", "Resets the connection."),
+    .docs(
+        "6.2.0",
+        "O(N) for N subscriptions and watched keys.",
+        "Puts this connection back into the state of a new connection.",
+    ),
     row("select", 2, &[F::Loading, F::Stale, F::Fast], &[C::Connection])
-        .docs("1.0.0", "O(1)", "Changes the selected database.")
+        .docs("1.0.0", "O(1)", "Chooses the database for this connection's further commands.")
         .arguments(&[integer("index")]),
 ];

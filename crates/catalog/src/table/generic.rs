@@ -20,20 +20,14 @@ pub(super) const RESTORE_ARGUMENTS: &[Argument] = &[
     integer("seconds").token("IDLETIME").since("5.0.0").optional(),
     integer("frequency").token("FREQ").since("5.0.0").optional(),
 ];
-pub(super) const RESTORE_COMPLEXITY: &str = "O(1) to create the new key and additional O(N*M) to reconstruct the \
-    serialized value, where N is the number of Redis objects composing the value \
-    and M their average size. For small string values the time complexity is \
-    thus O(1)+O(1*M) where M is small, so simply O(1). However for sorted set \
-    values the complexity is O(N*M*log(N)) because inserting values into sorted \
-    sets is O(log(N)).";
+pub(super) const RESTORE_COMPLEXITY: &str =
+    "O(N) for N bytes of the payload. A sorted set of M members adds O(M log M).";
 pub(super) const RESTORE_HISTORY: &[(&str, &str)] = &[
-    ("3.0.0", "Added the `REPLACE` modifier."),
-    ("5.0.0", "Added the `ABSTTL` modifier."),
-    ("5.0.0", "Added the `IDLETIME` and `FREQ` options."),
+    ("3.0.0", "New option: REPLACE."),
+    ("5.0.0", "New option: ABSTTL."),
+    ("5.0.0", "New options: IDLETIME, FREQ."),
 ];
-pub(super) const SCAN_COMPLEXITY: &str = "O(1) for every call. O(N) for a complete iteration, including enough command \
-    calls for the cursor to return back to 0. N is the number of elements inside \
-    the collection.";
+pub(super) const SCAN_COMPLEXITY: &str = "O(N) for N visited items, about COUNT in each call.";
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("copy", -3, &[F::Write, F::Denyoom], &[C::Keyspace])
@@ -41,9 +35,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access]), at(2, ONE, &[K::Ow, K::Update])])
         .docs(
             "6.2.0",
-            "O(N) worst case for collections, where N is the number of nested items. O(1) \
-             for string values.",
-            "Copies the value of a key to a new key.",
+            "O(N) for N elements of the value.",
+            "Duplicates a value under another key, also in another database.",
         )
         .arguments(&[
             key("source", 0),
@@ -57,47 +50,33 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
             "1.0.0",
-            "O(N) where N is the number of keys that will be removed. When a key to \
-             remove holds a value other than a string, the individual complexity for this \
-             key is O(M) where M is the number of elements in the list, set, sorted set \
-             or hash. Removing a single key that holds a string value is O(1).",
-            "Deletes one or more keys.",
+            "O(N) for N keys. Large values are freed in the background.",
+            "Removes keys, and counts those that existed.",
         )
         .arguments(&[key("key", 0).multiple()]),
     row("dump", 2, &[F::Readonly], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
-        .docs(
-            "2.6.0",
-            "O(1) to access the key and additional O(N*M) to serialize it, where N is the \
-             number of Redis objects composing the value and M their average size. For \
-             small string values the time complexity is thus O(1)+O(1*M) where M is \
-             small, so simply O(1).",
-            "Returns a serialized representation of the value stored at a key.",
-        )
+        .docs("2.6.0", "O(N) for N bytes of the value.", "Serializes a value for RESTORE.")
         .arguments(&[key("key", 0)]),
     row("exists", -2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .properties(&[P::KeyByKey])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro])])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
-        .docs(
-            "1.0.0",
-            "O(N) where N is the number of keys to check.",
-            "Determines whether one or more keys exist.",
-        )
-        .history(&[("3.0.3", "Accepts multiple `key` arguments.")])
+        .docs("1.0.0", "O(N) for N given keys.", "Counts how many of the given keys exist.")
+        .history(&[("3.0.3", "Takes several keys.")])
         .arguments(&[key("key", 0).multiple()]),
     row("expire", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("1.0.0", "O(1)", "Sets the expiration time of a key in seconds.")
-        .history(&[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")])
+        .docs("1.0.0", "O(1)", "Gives a key a deadline, in seconds from now.")
+        .history(&[("7.0.0", "New conditions: NX, XX, GT, LT.")])
         .arguments(&[key("key", 0), integer("seconds"), CONDITION.since("7.0.0").optional()]),
     row("expireat", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("1.2.0", "O(1)", "Sets the expiration time of a key to a Unix timestamp.")
-        .history(&[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")])
+        .docs("1.2.0", "O(1)", "Gives a key a deadline, as Unix time in seconds.")
+        .history(&[("7.0.0", "New conditions: NX, XX, GT, LT.")])
         .arguments(&[
             key("key", 0),
             unix_time("unix-time-seconds"),
@@ -105,17 +84,15 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("expiretime", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("7.0.0", "O(1)", "Returns the expiration time of a key as a Unix timestamp.")
+        .docs("7.0.0", "O(1)", "Reads a key's deadline, as Unix time in seconds.")
         .arguments(&[key("key", 0)]),
     row("keys", 2, &[F::Readonly], &[C::Keyspace, C::Dangerous])
         .properties(&[P::Unordered])
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
         .docs(
             "1.0.0",
-            "O(N) with N being the number of keys in the database, under the assumption \
-             that the key names in the database and the given pattern have limited \
-             length.",
-            "Returns all key names that match a pattern.",
+            "O(N) for N keys in the database.",
+            "Lists the keys that match a glob pattern. Prefer SCAN in a large database.",
         )
         .arguments(&[pattern("pattern")]),
     row("migrate", -6, &[F::Write, F::MovableKeys], &[C::Keyspace, C::Dangerous])
@@ -126,17 +103,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .docs(
             "2.6.0",
-            "This command actually executes a DUMP+DEL in the source instance, and a \
-             RESTORE in the target instance. See the pages of these commands for time \
-             complexity. Also an O(N) data transfer between the two instances is \
-             performed.",
-            "Atomically transfers a key from one Redis instance to another.",
+            "O(N) for N bytes of the values, plus the time of the other server.",
+            "Sends keys to another server, and removes them here when that server has them.",
         )
         .history(&[
-            ("3.0.0", "Added the `COPY` and `REPLACE` options."),
-            ("3.0.6", "Added the `KEYS` option."),
-            ("4.0.7", "Added the `AUTH` option."),
-            ("6.0.0", "Added the `AUTH2` option."),
+            ("3.0.0", "New options: COPY, REPLACE."),
+            ("3.0.6", "Takes several keys after KEYS."),
+            ("4.0.7", "Can log in with a password."),
+            ("6.0.0", "Can log in as a user."),
         ])
         .arguments(&[
             string("host"),
@@ -161,61 +135,53 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("move", 3, &[F::Write, F::Fast], &[C::Keyspace])
         .properties(&[P::SpansDatabases])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
-        .docs("1.0.0", "O(1)", "Moves a key to another database.")
+        .docs("1.0.0", "O(1)", "Puts a key into another database, unless the key exists there.")
         .arguments(&[key("key", 0), integer("db")]),
     row("object", -2, &[], &[]).docs(
         "2.2.3",
-        "Depends on subcommand.",
-        "A container for object introspection commands.",
+        "That of the subcommand.",
+        "Groups the subcommands that show how a value is kept and used.",
     ),
     row("object|encoding", 3, &[F::Readonly], &[C::Keyspace])
         .keys(&[at(2, ONE, &[K::Ro])])
         .tips(&["nondeterministic_output"])
-        .docs("2.2.3", "O(1)", "Returns the internal encoding of a Redis object.")
+        .docs("2.2.3", "O(1)", "Names the form in which a value is kept in memory.")
         .arguments(&[key("key", 0)]),
     row("object|freq", 3, &[F::Readonly], &[C::Keyspace])
         .keys(&[at(2, ONE, &[K::Ro])])
         .tips(&["nondeterministic_output"])
-        .docs(
-            "4.0.0",
-            "O(1)",
-            "Returns the logarithmic access frequency counter of a Redis object.",
-        )
+        .docs("4.0.0", "O(1)", "Reads the counter by which LFU eviction ranks a key.")
         .arguments(&[key("key", 0)]),
     row("object|help", 2, &[F::Loading, F::Stale], &[C::Keyspace]).docs(
         "6.2.0",
         "O(1)",
-        "Returns helpful text about the different subcommands.",
+        "Lists the subcommands of OBJECT.",
     ),
     row("object|idletime", 3, &[F::Readonly], &[C::Keyspace])
         .keys(&[at(2, ONE, &[K::Ro])])
         .tips(&["nondeterministic_output"])
-        .docs("2.2.3", "O(1)", "Returns the time since the last access to a Redis object.")
+        .docs("2.2.3", "O(1)", "Gives the seconds since a key was last used.")
         .arguments(&[key("key", 0)]),
     row("object|refcount", 3, &[F::Readonly], &[C::Keyspace])
         .keys(&[at(2, ONE, &[K::Ro])])
         .tips(&["nondeterministic_output"])
-        .docs("2.2.3", "O(1)", "Returns the reference count of a value of a key.")
+        .docs("2.2.3", "O(1)", "Gives 1 for each existing key: values are not shared.")
         .arguments(&[key("key", 0)]),
     row("persist", 2, &[F::Write, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("2.2.0", "O(1)", "Removes the expiration time of a key.")
+        .docs("2.2.0", "O(1)", "Takes a key's deadline away.")
         .arguments(&[key("key", 0)]),
     row("pexpire", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("2.6.0", "O(1)", "Sets the expiration time of a key in milliseconds.")
-        .history(&[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")])
+        .docs("2.6.0", "O(1)", "Gives a key a deadline, in milliseconds from now.")
+        .history(&[("7.0.0", "New conditions: NX, XX, GT, LT.")])
         .arguments(&[key("key", 0), integer("milliseconds"), CONDITION.since("7.0.0").optional()]),
     row("pexpireat", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs(
-            "2.6.0",
-            "O(1)",
-            "Sets the expiration time of a key to a Unix milliseconds timestamp.",
-        )
-        .history(&[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")])
+        .docs("2.6.0", "O(1)", "Gives a key a deadline, as Unix time in milliseconds.")
+        .history(&[("7.0.0", "New conditions: NX, XX, GT, LT.")])
         .arguments(&[
             key("key", 0),
             unix_time("unix-time-milliseconds"),
@@ -223,47 +189,39 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("pexpiretime", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "7.0.0",
-            "O(1)",
-            "Returns the expiration time of a key as a Unix milliseconds timestamp.",
-        )
+        .docs("7.0.0", "O(1)", "Reads a key's deadline, as Unix time in milliseconds.")
         .arguments(&[key("key", 0)]),
     row("pttl", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
-        .docs("2.6.0", "O(1)", "Returns the expiration time in milliseconds of a key.")
-        .history(&[("2.8.0", "Added the -2 reply.")])
+        .docs("2.6.0", "O(1)", "Gives the milliseconds that a key has left.")
+        .history(&[("2.8.0", "A missing key gives -2.")])
         .arguments(&[key("key", 0)]),
     row("randomkey", 1, &[F::Readonly], &[C::Keyspace])
         .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
-        .docs("1.0.0", "O(1)", "Returns a random key name from the database."),
+        .docs("1.0.0", "O(1)", "Picks one key of the database at random."),
     row("rename", 3, &[F::Write], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Ow, K::Update])])
-        .docs("1.0.0", "O(1)", "Renames a key and overwrites the destination.")
+        .docs("1.0.0", "O(1)", "Gives a key another name, and replaces a key of that name.")
         .arguments(&[key("key", 0), key("newkey", 1)]),
     row("renamenx", 3, &[F::Write, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Ow, K::Insert])])
-        .docs("1.0.0", "O(1)", "Renames a key only when the target key name doesn't exist.")
-        .history(&[(
-            "3.2.0",
-            "The command no longer returns an error when source and destination names are \
-             the same.",
-        )])
+        .docs("1.0.0", "O(1)", "Gives a key another name, unless that name is taken.")
+        .history(&[("3.2.0", "Equal names give 0 instead of an error.")])
         .arguments(&[key("key", 0), key("newkey", 1)]),
     row("restore", -4, &[F::Write, F::Denyoom], &[C::Keyspace, C::Dangerous])
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
-        .docs(
-            "2.6.0",
-            RESTORE_COMPLEXITY,
-            "Creates a key from the serialized representation of a value.",
-        )
+        .docs("2.6.0", RESTORE_COMPLEXITY, "Stores a payload of DUMP under a key.")
         .history(RESTORE_HISTORY)
         .arguments(RESTORE_ARGUMENTS),
     row("scan", -2, &[F::Readonly], &[C::Keyspace])
         .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
-        .docs("2.8.0", SCAN_COMPLEXITY, "Iterates over the key names in the database.")
-        .history(&[("6.0.0", "Added the `TYPE` subcommand.")])
+        .docs(
+            "2.8.0",
+            SCAN_COMPLEXITY,
+            "Gives the next keys of the database, and a cursor to go on with.",
+        )
+        .history(&[("6.0.0", "New filter: TYPE.")])
         .arguments(&[
             integer("cursor"),
             pattern("pattern").token("MATCH").optional(),
@@ -279,22 +237,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
     .properties(&[P::KeyPatterns])
     .keys(&[
         at(1, ONE, &[K::Ro, K::Access]),
-        somewhere(&[K::Ro, K::Access]).notes(
-            "For the optional BY/GET keyword. It is marked 'unknown' because the key \
-             names derive from the content of the key we sort",
-        ),
-        somewhere(&[K::Ow, K::Update]).notes(
-            "For the optional STORE keyword. It is marked 'unknown' because the keyword \
-             can appear anywhere in the argument array",
-        ),
+        somewhere(&[K::Ro, K::Access])
+            .notes("BY and GET build the names of keys from the elements."),
+        somewhere(&[K::Ow, K::Update]).notes("The key after STORE has no fixed position."),
     ])
     .docs(
         "1.0.0",
-        "O(N+M*log(M)) where N is the number of elements in the list or set to sort, \
-             and M the number of returned elements. When the elements are not sorted, \
-             complexity is O(N).",
-        "Sorts the elements in a list, a set, or a sorted set, optionally storing the \
-             result.",
+        "O(N log N) for N elements.",
+        "Orders the elements of a list, set or sorted set, and returns or stores them.",
     )
     .arguments(&[
         key("key", 0),
@@ -320,17 +270,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
     .properties(&[P::KeyPatterns])
     .keys(&[
         at(1, ONE, &[K::Ro, K::Access]),
-        somewhere(&[K::Ro, K::Access]).notes(
-            "For the optional BY/GET keyword. It is marked 'unknown' because the key \
-             names derive from the content of the key we sort",
-        ),
+        somewhere(&[K::Ro, K::Access])
+            .notes("BY and GET build the names of keys from the elements."),
     ])
     .docs(
         "7.0.0",
-        "O(N+M*log(M)) where N is the number of elements in the list or set to sort, \
-             and M the number of returned elements. When the elements are not sorted, \
-             complexity is O(N).",
-        "Returns the sorted elements of a list, a set, or a sorted set.",
+        "O(N log N) for N elements.",
+        "As SORT without STORE, so replicas accept this form.",
     )
     .arguments(&[
         key("key", 0),
@@ -352,20 +298,19 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
             "3.2.1",
-            "O(N) where N is the number of keys that will be touched.",
-            "Returns the number of existing keys out of those specified after updating \
-             the time they were last accessed.",
+            "O(N) for N given keys.",
+            "Marks keys as used for eviction, and counts those that exist.",
         )
         .arguments(&[key("key", 0).multiple()]),
     row("ttl", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
-        .docs("1.0.0", "O(1)", "Returns the expiration time in seconds of a key.")
-        .history(&[("2.8.0", "Added the -2 reply.")])
+        .docs("1.0.0", "O(1)", "Gives the seconds that a key has left.")
+        .history(&[("2.8.0", "A missing key gives -2.")])
         .arguments(&[key("key", 0)]),
     row("type", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro])])
-        .docs("1.0.0", "O(1)", "Determines the type of value stored at a key.")
+        .docs("1.0.0", "O(1)", "Names the type of a key's value.")
         .arguments(&[key("key", 0)]),
     row("unlink", -2, &[F::Write, F::Fast], &[C::Keyspace])
         .properties(&[P::KeyByKey])
@@ -373,10 +318,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
             "4.0.0",
-            "O(1) for each key removed regardless of its size. Then the command does O(N) \
-             work in a different thread in order to reclaim memory, where N is the number \
-             of allocations the deleted objects where composed of.",
-            "Asynchronously deletes one or more keys.",
+            "O(N) for N keys. Large values are freed in the background.",
+            "The same as DEL.",
         )
         .arguments(&[key("key", 0).multiple()]),
     row("wait", 3, &[], &[C::Connection])
@@ -384,8 +327,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs(
             "3.0.0",
             "O(1)",
-            "Blocks until the asynchronous replication of all preceding write commands \
-             sent by the connection is completed.",
+            "Waits until enough replicas have this connection's writes, or until a timeout.",
         )
         .arguments(&[integer("numreplicas"), integer("timeout")]),
     row("waitaof", 4, &[F::Noscript], &[C::Connection])
@@ -393,8 +335,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs(
             "7.2.0",
             "O(1)",
-            "Blocks until all of the preceding write commands sent by the connection are \
-             written to the append-only file of the master and/or replicas.",
+            "Waits until this connection's writes are on enough disks, or until a timeout.",
         )
         .arguments(&[integer("numlocal"), integer("numreplicas"), integer("timeout")]),
 ];

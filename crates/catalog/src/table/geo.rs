@@ -37,9 +37,8 @@ const STORE: Argument = one_of(
 );
 const COUNT: Argument =
     block("count-block", &[integer("count").token("COUNT"), token("any", "ANY").optional()]);
-const RADIUS_COMPLEXITY: &str = "O(N+log(M)) where N is the number of elements inside the bounding box of the \
-    circular area delimited by center and radius and M is the number of items \
-    inside the index.";
+const AREA_COMPLEXITY: &str =
+    "O(log N + M) for N members, of which M lie in the grid cells that cover the area.";
 const COUNT_WITH_LATER_ANY: Argument = block(
     "count-block",
     &[integer("count").token("COUNT"), token("any", "ANY").since("6.2.0").optional()],
@@ -51,12 +50,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
             "3.2.0",
-            "O(log(N)) for each item added, where N is the number of elements in the \
-             sorted set.",
-            "Adds one or more members to a geospatial index. The key is created if it \
-             doesn't exist.",
+            "O(log N) for each place, among N members.",
+            "Stores places with their longitude and latitude in a sorted set.",
         )
-        .history(&[("6.2.0", "Added the `CH`, `NX` and `XX` options.")])
+        .history(&[("6.2.0", "New options: NX, XX, CH.")])
         .arguments(&[
             key("key", 0),
             one_of("condition", &[token("nx", "NX"), token("xx", "XX")]).since("6.2.0").optional(),
@@ -66,24 +63,20 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("geodist", -4, &[F::Readonly], &[C::Geo])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("3.2.0", "O(1)", "Returns the distance between two members of a geospatial index.")
+        .docs("3.2.0", "O(1)", "Measures the distance between two stored places.")
         .arguments(&[key("key", 0), string("member1"), string("member2"), UNIT.optional()]),
     row("geohash", -2, &[F::Readonly], &[C::Geo])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "3.2.0",
-            "O(1) for each member requested.",
-            "Returns members from a geospatial index as geohash strings.",
-        )
+        .docs("3.2.0", "O(N) for N given members.", "Gives the geohash text of stored places.")
         .arguments(&[key("key", 0), string("member").optional().multiple()]),
     row("geopos", -2, &[F::Readonly], &[C::Geo])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "3.2.0",
-            "O(1) for each member requested.",
-            "Returns the longitude and latitude of members from a geospatial index.",
+            "O(N) for N given members.",
+            "Gives the longitude and latitude of stored places.",
         )
         .arguments(&[key("key", 0), string("member").optional().multiple()]),
     row("georadius", -6, &[F::Write, F::Denyoom, F::MovableKeys], &[C::Geo])
@@ -94,15 +87,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ])
         .docs(
             "3.2.0",
-            RADIUS_COMPLEXITY,
-            "Queries a geospatial index for members within a distance from a coordinate, \
-             optionally stores the result.",
+            AREA_COMPLEXITY,
+            "Finds the places in a circle around a point. Can store them under a key.",
         )
         .history(&[
-            ("6.2.0", "Added the `ANY` option for `COUNT`."),
-            ("7.0.0", "Added support for uppercase unit names."),
+            ("6.2.0", "With ANY, COUNT stops at the first matches."),
+            ("7.0.0", "Units may be in capitals."),
         ])
-        .deprecated("6.2.0", "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` argument")
+        .deprecated("6.2.0", "`GEOSEARCH ... BYRADIUS`, or `GEOSEARCHSTORE`")
         .arguments(&[
             key("key", 0),
             double("longitude"),
@@ -120,12 +112,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "3.2.10",
-            RADIUS_COMPLEXITY,
-            "Returns members from a geospatial index that are within a distance from a \
-             coordinate.",
+            AREA_COMPLEXITY,
+            "As GEORADIUS without STORE, so replicas accept this form.",
         )
-        .history(&[("6.2.0", "Added the `ANY` option for `COUNT`.")])
-        .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` argument")
+        .history(&[("6.2.0", "With ANY, COUNT stops at the first matches.")])
+        .deprecated("6.2.0", "`GEOSEARCH ... BYRADIUS`")
         .arguments(&[
             key("key", 0),
             double("longitude"),
@@ -146,15 +137,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ])
         .docs(
             "3.2.0",
-            RADIUS_COMPLEXITY,
-            "Queries a geospatial index for members within a distance from a member, \
-             optionally stores the result.",
+            AREA_COMPLEXITY,
+            "Finds the places in a circle around a stored place. Can store them under a key.",
         )
-        .history(&[("7.0.0", "Added support for uppercase unit names.")])
-        .deprecated(
-            "6.2.0",
-            "`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments",
-        )
+        .history(&[("7.0.0", "Units may be in capitals.")])
+        .deprecated("6.2.0", "`GEOSEARCH ... FROMMEMBER`, or `GEOSEARCHSTORE`")
         .arguments(&[
             key("key", 0),
             string("member"),
@@ -171,11 +158,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "3.2.10",
-            RADIUS_COMPLEXITY,
-            "Returns members from a geospatial index that are within a distance from a \
-             member.",
+            AREA_COMPLEXITY,
+            "As GEORADIUSBYMEMBER without STORE, so replicas accept this form.",
         )
-        .deprecated("6.2.0", "`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments")
+        .deprecated("6.2.0", "`GEOSEARCH ... FROMMEMBER`")
         .arguments(&[
             key("key", 0),
             string("member"),
@@ -189,14 +175,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("geosearch", -7, &[F::Readonly], &[C::Geo])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "6.2.0",
-            "O(N+log(M)) where N is the number of elements in the grid-aligned bounding \
-             box area around the shape provided as the filter and M is the number of \
-             items inside the shape",
-            "Queries a geospatial index for members inside an area of a box or a circle.",
-        )
-        .history(&[("7.0.0", "Added support for uppercase unit names.")])
+        .docs("6.2.0", AREA_COMPLEXITY, "Finds the places in a circle or a rectangle.")
+        .history(&[("7.0.0", "Units may be in capitals.")])
         .arguments(&[
             key("key", 0),
             CENTER,
@@ -209,15 +189,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("geosearchstore", -8, &[F::Write, F::Denyoom], &[C::Geo])
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "6.2.0",
-            "O(N+log(M)) where N is the number of elements in the grid-aligned bounding \
-             box area around the shape provided as the filter and M is the number of \
-             items inside the shape",
-            "Queries a geospatial index for members inside an area of a box or a circle, \
-             optionally stores the result.",
-        )
-        .history(&[("7.0.0", "Added support for uppercase unit names.")])
+        .docs("6.2.0", AREA_COMPLEXITY, "Writes the places that GEOSEARCH would find to a key.")
+        .history(&[("7.0.0", "Units may be in capitals.")])
         .arguments(&[
             key("destination", 0),
             key("source", 1),

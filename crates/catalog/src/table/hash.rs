@@ -6,7 +6,7 @@ use crate::property::Property as P;
 use crate::row::{ONE, at, block, double, integer, key, one_of, pattern, row, string, token};
 use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
-const PER_FIELD: &str = "O(N) where N is the number of specified fields";
+const PER_FIELD: &str = "O(N) for N given fields.";
 const CONDITION: Argument = one_of(
     "condition",
     &[token("nx", "NX"), token("xx", "XX"), token("gt", "GT"), token("lt", "LT")],
@@ -30,43 +30,38 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("hdel", -3, &[F::Write, F::Fast], &[C::Hash])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
-        .docs(
-            "2.0.0",
-            "O(N) where N is the number of fields to be removed.",
-            "Deletes one or more fields and their values from a hash. Deletes the hash if \
-             no fields remain.",
-        )
-        .history(&[("2.4.0", "Accepts multiple `field` arguments.")])
+        .docs("2.0.0", PER_FIELD, "Removes fields from a hash. The key goes with its last field.")
+        .history(&[("2.4.0", "Takes several fields.")])
         .arguments(&[key("key", 0), string("field").multiple()]),
     row("hexists", 3, &[F::Readonly, F::Fast], &[C::Hash])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
-        .docs("2.0.0", "O(1)", "Determines whether a field exists in a hash.")
+        .docs("2.0.0", "O(1)", "Gives 1 if a hash has the field, and else 0.")
         .arguments(&[key("key", 0), string("field")]),
     row("hexpire", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("7.4.0", PER_FIELD, "Let fields of a hash expire after seconds")
+        .docs("7.4.0", PER_FIELD, "Gives fields a deadline, in seconds from now.")
         .arguments(&[key("key", 0), integer("seconds"), CONDITION, FIELDS]),
     row("hexpireat", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("7.4.0", PER_FIELD, "Let fields of a hash expire at a Unix time in seconds")
+        .docs("7.4.0", PER_FIELD, "Gives fields a deadline, as Unix time in seconds.")
         .arguments(&[key("key", 0), integer("unix-time-seconds"), CONDITION, FIELDS]),
     row("hexpiretime", -5, &[F::Readonly, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("7.4.0", PER_FIELD, "Tell when fields of a hash expire, as a Unix time in seconds")
+        .docs("7.4.0", PER_FIELD, "Reads the deadlines of fields, as Unix time in seconds.")
         .arguments(&[key("key", 0), FIELDS]),
     row("hget", 3, &[F::Readonly, F::Fast], &[C::Hash])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("2.0.0", "O(1)", "Returns the value of a field in a hash.")
+        .docs("2.0.0", "O(1)", "Reads one field of a hash.")
         .arguments(&[key("key", 0), string("field")]),
     row("hgetall", 2, &[F::Readonly], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs(
             "2.0.0",
-            "O(N) where N is the size of the hash.",
-            "Returns all fields and values in a hash.",
+            "O(N) for N fields of the hash.",
+            "Reads a whole hash: each field, followed by its value.",
         )
         .arguments(&[key("key", 0)]),
     row("hgetdel", -5, &[F::Write, F::Fast], &[C::Hash])
@@ -80,12 +75,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("hincrby", 4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
-        .docs(
-            "2.0.0",
-            "O(1)",
-            "Increments the integer value of a field in a hash by a number. Uses 0 as \
-             initial value if the field doesn't exist.",
-        )
+        .docs("2.0.0", "O(1)", "Adds to the integer in a field. A missing field counts as 0.")
         .arguments(&[key("key", 0), string("field"), integer("increment")]),
     row("hincrbyfloat", 4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .elements(2, 2)
@@ -93,70 +83,61 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs(
             "2.6.0",
             "O(1)",
-            "Increments the floating point value of a field by a number. Uses 0 as \
-             initial value if the field doesn't exist.",
+            "Adds to the decimal number in a field. A missing field counts as 0.",
         )
         .arguments(&[key("key", 0), string("field"), double("increment")]),
     row("hkeys", 2, &[F::Readonly], &[C::Hash])
         .properties(&[P::Unordered])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
-        .docs("2.0.0", "O(N) where N is the size of the hash.", "Returns all fields in a hash.")
+        .docs("2.0.0", "O(N) for N fields of the hash.", "Lists the names of a hash's fields.")
         .arguments(&[key("key", 0)]),
     row("hlen", 2, &[F::Readonly, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro])])
-        .docs("2.0.0", "O(1)", "Returns the number of fields in a hash.")
+        .docs("2.0.0", "O(1)", "Counts the fields of a hash.")
         .arguments(&[key("key", 0)]),
     row("hmget", -3, &[F::Readonly, F::Fast], &[C::Hash])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.0.0",
-            "O(N) where N is the number of fields being requested.",
-            "Returns the values of all fields in a hash.",
+            PER_FIELD,
+            "Reads several fields of a hash, with null for each missing field.",
         )
         .arguments(&[key("key", 0), string("field").multiple()]),
     row("hmset", -4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs(
-            "2.0.0",
-            "O(N) where N is the number of fields being set.",
-            "Sets the values of multiple fields.",
-        )
-        .deprecated("4.0.0", "`HSET` with multiple field-value pairs")
+        .docs("2.0.0", PER_FIELD, "As HSET, but replies with OK.")
+        .deprecated("4.0.0", "`HSET`")
         .arguments(&[key("key", 0), block("data", &[string("field"), string("value")]).multiple()]),
     row("hpersist", -5, &[F::Write, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("7.4.0", PER_FIELD, "Let fields of a hash expire no more")
+        .docs("7.4.0", PER_FIELD, "Takes the deadlines of fields away.")
         .arguments(&[key("key", 0), FIELDS]),
     row("hpexpire", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("7.4.0", PER_FIELD, "Let fields of a hash expire after milliseconds")
+        .docs("7.4.0", PER_FIELD, "Gives fields a deadline, in milliseconds from now.")
         .arguments(&[key("key", 0), integer("milliseconds"), CONDITION, FIELDS]),
     row("hpexpireat", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("7.4.0", PER_FIELD, "Let fields of a hash expire at a Unix time in milliseconds")
+        .docs("7.4.0", PER_FIELD, "Gives fields a deadline, as Unix time in milliseconds.")
         .arguments(&[key("key", 0), integer("unix-time-milliseconds"), CONDITION, FIELDS]),
     row("hpexpiretime", -5, &[F::Readonly, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "7.4.0",
-            PER_FIELD,
-            "Tell when fields of a hash expire, as a Unix time in milliseconds",
-        )
+        .docs("7.4.0", PER_FIELD, "Reads the deadlines of fields, as Unix time in milliseconds.")
         .arguments(&[key("key", 0), FIELDS]),
     row("hpttl", -5, &[F::Readonly, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("7.4.0", PER_FIELD, "Tell how many milliseconds fields of a hash have left")
+        .docs("7.4.0", PER_FIELD, "Gives the milliseconds that fields have left.")
         .arguments(&[key("key", 0), FIELDS]),
     row("hrandfield", -2, &[F::Readonly], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs(
             "6.2.0",
-            "O(N) where N is the number of fields returned",
-            "Returns one or more random fields from a hash.",
+            "O(N) for N picked fields.",
+            "Picks fields of a hash at random. A negative count allows repeats.",
         )
         .arguments(&[
             key("key", 0),
@@ -166,18 +147,17 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("hscan", -3, &[F::Readonly], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
-        .docs("2.8.0", SCAN_COMPLEXITY, "Iterates over fields and values of a hash.")
+        .docs(
+            "2.8.0",
+            SCAN_COMPLEXITY,
+            "Gives the next fields of a hash, and a cursor to go on with.",
+        )
         .arguments(&scan_arguments_with(token("novalues", "NOVALUES"))),
     row("hset", -4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs(
-            "2.0.0",
-            "O(1) for each field/value pair added, so O(N) to add N field/value pairs \
-             when the command is called with multiple field/value pairs.",
-            "Creates or modifies the value of a field in a hash.",
-        )
-        .history(&[("4.0.0", "Accepts multiple `field` and `value` arguments.")])
+        .docs("2.0.0", PER_FIELD, "Writes fields of a hash, and counts the new fields.")
+        .history(&[("4.0.0", "Takes several fields.")])
         .arguments(&[key("key", 0), block("data", &[string("field"), string("value")]).multiple()]),
     row("hsetex", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
@@ -199,25 +179,21 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("hsetnx", 4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
-        .docs(
-            "2.0.0",
-            "O(1)",
-            "Sets the value of a field in a hash only when the field doesn't exist.",
-        )
+        .docs("2.0.0", "O(1)", "Writes a field of a hash, unless the field exists.")
         .arguments(&[key("key", 0), string("field"), string("value")]),
     row("hstrlen", 3, &[F::Readonly, F::Fast], &[C::Hash])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
-        .docs("3.2.0", "O(1)", "Returns the length of the value of a field.")
+        .docs("3.2.0", "O(1)", "Gives the number of bytes in a field's value.")
         .arguments(&[key("key", 0), string("field")]),
     row("httl", -5, &[F::Readonly, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("7.4.0", PER_FIELD, "Tell how many seconds fields of a hash have left")
+        .docs("7.4.0", PER_FIELD, "Gives the seconds that fields have left.")
         .arguments(&[key("key", 0), FIELDS]),
     row("hvals", 2, &[F::Readonly], &[C::Hash])
         .properties(&[P::Unordered])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
-        .docs("2.0.0", "O(N) where N is the size of the hash.", "Returns all values in a hash.")
+        .docs("2.0.0", "O(N) for N fields of the hash.", "Lists the values of a hash's fields.")
         .arguments(&[key("key", 0)]),
 ];

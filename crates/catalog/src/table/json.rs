@@ -45,13 +45,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0), string("path").optional()]),
     row("json.debug", -2, &[], &[]).docs(
         "1.0.0",
-        "Depends on subcommand.",
-        "A container for details of JSON documents.",
+        "That of the subcommand.",
+        "Groups the subcommands that show details of JSON documents.",
     ),
     row("json.debug|help", 2, &[F::Loading, F::Stale], &[C::Json]).docs(
         "1.0.0",
         "O(1)",
-        "Returns helpful text about the different subcommands.",
+        "Lists the subcommands of JSON.DEBUG.",
     ),
     row("json.debug|memory", -3, &[F::Readonly], &[C::Json])
         .keys(&[at(2, ONE, &[K::Ro])])

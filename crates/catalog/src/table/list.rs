@@ -3,19 +3,10 @@
 use crate::row::{ONE, at, counted, double, integer, key, one_of, row, string, token, up_to};
 use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
-pub(super) const ADD_COMPLEXITY: &str = "O(1) for each element added, so O(N) to add N elements when the command is \
-    called with multiple arguments.";
-
 pub(super) const ROWS: &[CommandSpec] = &[
     row("blmove", 6, &[F::Write, F::Denyoom, F::Blocking], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Rw, K::Insert])])
-        .docs(
-            "6.2.0",
-            "O(1)",
-            "Pops an element from a list, pushes it to another list and returns it. \
-             Blocks until an element is available otherwise. Deletes the list if the last \
-             element was moved.",
-        )
+        .docs("6.2.0", "O(1)", "As LMOVE, but waits while the source is empty.")
         .arguments(&[
             key("source", 0),
             key("destination", 1),
@@ -27,10 +18,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(2, counted(0, 1, 1), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "7.0.0",
-            "O(N+M) where N is the number of provided keys and M is the number of \
-             elements returned.",
-            "Pops the first element from one of multiple lists. Blocks until an element \
-             is available otherwise. Deletes the list if the last element was popped.",
+            "O(N + M) for N given keys and M popped elements.",
+            "As LMPOP, but waits while all lists are empty.",
         )
         .arguments(&[
             double("timeout"),
@@ -43,52 +32,40 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, up_to(-2, 1, 0), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "2.0.0",
-            "O(N) where N is the number of provided keys.",
-            "Removes and returns the first element in a list. Blocks until an element is \
-             available otherwise. Deletes the list if the last element was popped.",
+            "O(N) for N given keys.",
+            "Pops the head of the first list that has elements. Waits while all lists are empty.",
         )
-        .history(&[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")])
+        .history(&[("6.0.0", "The timeout may have decimals.")])
         .arguments(&[key("key", 0).multiple(), double("timeout")]),
     row("brpop", -3, &[F::Write, F::Blocking], &[C::List])
         .keys(&[at(1, up_to(-2, 1, 0), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "2.0.0",
-            "O(N) where N is the number of provided keys.",
-            "Removes and returns the last element in a list. Blocks until an element is \
-             available otherwise. Deletes the list if the last element was popped.",
+            "O(N) for N given keys.",
+            "Pops the tail of the first list that has elements. Waits while all lists are empty.",
         )
-        .history(&[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")])
+        .history(&[("6.0.0", "The timeout may have decimals.")])
         .arguments(&[key("key", 0).multiple(), double("timeout")]),
     row("brpoplpush", 4, &[F::Write, F::Denyoom, F::Blocking], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Rw, K::Insert])])
-        .docs(
-            "2.2.0",
-            "O(1)",
-            "Pops an element from a list, pushes it to another list and returns it. Block \
-             until an element is available otherwise. Deletes the list if the last \
-             element was popped.",
-        )
-        .history(&[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")])
-        .deprecated("6.2.0", "`BLMOVE` with the `RIGHT` and `LEFT` arguments")
+        .docs("2.2.0", "O(1)", "As RPOPLPUSH, but waits while the source is empty.")
+        .history(&[("6.0.0", "The timeout may have decimals.")])
+        .deprecated("6.2.0", "`BLMOVE ... RIGHT LEFT`")
         .arguments(&[key("source", 0), key("destination", 1), double("timeout")]),
     row("lindex", 3, &[F::Readonly], &[C::List])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.0.0",
-            "O(N) where N is the number of elements to traverse to get to the element at \
-             index. This makes asking for the first or the last element of the list O(1).",
-            "Returns an element from a list by its index.",
+            "O(N) for N elements between the index and the nearer end.",
+            "Reads the element at an index of a list.",
         )
         .arguments(&[key("key", 0), integer("index")]),
     row("linsert", 5, &[F::Write, F::Denyoom], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "2.2.0",
-            "O(N) where N is the number of elements to traverse before seeing the value \
-             pivot. This means that inserting somewhere on the left end on the list \
-             (head) can be considered O(1) and inserting somewhere on the right end \
-             (tail) is O(N).",
-            "Inserts an element before or after another element in a list.",
+            "O(N) for N elements before the pivot.",
+            "Puts an element next to the first occurrence of a pivot in a list.",
         )
         .arguments(&[
             key("key", 0),
@@ -98,15 +75,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("llen", 2, &[F::Readonly, F::Fast], &[C::List])
         .keys(&[at(1, ONE, &[K::Ro])])
-        .docs("1.0.0", "O(1)", "Returns the length of a list.")
+        .docs("1.0.0", "O(1)", "Counts the elements of a list.")
         .arguments(&[key("key", 0)]),
     row("lmove", 5, &[F::Write, F::Denyoom], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Rw, K::Insert])])
         .docs(
             "6.2.0",
             "O(1)",
-            "Returns an element after popping it from one list and pushing it to another. \
-             Deletes the list if the last element was moved.",
+            "Pops from one end of a list, and pushes that element onto one end of a list.",
         )
         .arguments(&[
             key("source", 0),
@@ -118,10 +94,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, counted(0, 1, 1), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "7.0.0",
-            "O(N+M) where N is the number of provided keys and M is the number of \
-             elements returned.",
-            "Returns multiple elements from a list after removing them. Deletes the list \
-             if the last element was popped.",
+            "O(N + M) for N given keys and M popped elements.",
+            "Pops elements from one end of the first list that has any.",
         )
         .arguments(&[
             integer("numkeys"),
@@ -133,20 +107,17 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
         .docs(
             "1.0.0",
-            "O(N) where N is the number of elements returned",
-            "Returns the first elements in a list after removing it. Deletes the list if \
-             the last element was popped.",
+            "O(N) for N popped elements.",
+            "Takes elements from the head of a list. The key goes with its last element.",
         )
-        .history(&[("6.2.0", "Added the `count` argument.")])
+        .history(&[("6.2.0", "Takes a count.")])
         .arguments(&[key("key", 0), integer("count").since("6.2.0").optional()]),
     row("lpos", -3, &[F::Readonly], &[C::List])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "6.0.6",
-            "O(N) where N is the number of elements in the list, for the average case. \
-             When searching for elements near the head or the tail of the list, or when \
-             the MAXLEN option is provided, the command may run in constant time.",
-            "Returns the index of matching elements in a list.",
+            "O(N) for N compared elements.",
+            "Searches a list for a value, and gives the indexes of the matches.",
         )
         .arguments(&[
             key("key", 0),
@@ -159,89 +130,78 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "1.0.0",
-            ADD_COMPLEXITY,
-            "Prepends one or more elements to a list. Creates the key if it doesn't exist.",
+            "O(N) for N given elements.",
+            "Puts elements at the head of a list, which is created if needed.",
         )
-        .history(&[("2.4.0", "Accepts multiple `element` arguments.")])
+        .history(&[("2.4.0", "Takes several elements.")])
         .arguments(&[key("key", 0), string("element").multiple()]),
     row("lpushx", -3, &[F::Write, F::Denyoom, F::Fast], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
-        .docs(
-            "2.2.0",
-            ADD_COMPLEXITY,
-            "Prepends one or more elements to a list only when the list exists.",
-        )
-        .history(&[("4.0.0", "Accepts multiple `element` arguments.")])
+        .docs("2.2.0", "O(N) for N given elements.", "As LPUSH, but creates no list.")
+        .history(&[("4.0.0", "Takes several elements.")])
         .arguments(&[key("key", 0), string("element").multiple()]),
     row("lrange", 4, &[F::Readonly], &[C::List])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.0.0",
-            "O(S+N) where S is the distance of start offset from HEAD for small lists, \
-             from nearest end (HEAD or TAIL) for large lists; and N is the number of \
-             elements in the specified range.",
-            "Returns a range of elements from a list.",
+            "O(N + M) for N elements before the range and M elements in the range.",
+            "Reads the elements between two indexes of a list.",
         )
         .arguments(&[key("key", 0), integer("start"), integer("stop")]),
     row("lrem", 4, &[F::Write], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "1.0.0",
-            "O(N+M) where N is the length of the list and M is the number of elements \
-             removed.",
-            "Removes elements from a list. Deletes the list if the last element was removed.",
+            "O(N) for N elements of the list.",
+            "Deletes occurrences of a value from a list, beginning at either end.",
         )
         .arguments(&[key("key", 0), integer("count"), string("element")]),
     row("lset", 4, &[F::Write, F::Denyoom], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
             "1.0.0",
-            "O(N) where N is the length of the list. Setting either the first or the last \
-             element of the list is O(1).",
-            "Sets the value of an element in a list by its index.",
+            "O(N) for N elements between the index and the nearer end.",
+            "Replaces the element at an index of a list.",
         )
         .arguments(&[key("key", 0), integer("index"), string("element")]),
     row("ltrim", 4, &[F::Write], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "1.0.0",
-            "O(N) where N is the number of elements to be removed by the operation.",
-            "Removes elements from both ends a list. Deletes the list if all elements \
-             were trimmed.",
+            "O(N) for N removed elements.",
+            "Keeps only the elements between two indexes of a list.",
         )
         .arguments(&[key("key", 0), integer("start"), integer("stop")]),
     row("rpop", -2, &[F::Write, F::Fast], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
         .docs(
             "1.0.0",
-            "O(N) where N is the number of elements returned",
-            "Returns and removes the last elements of a list. Deletes the list if the \
-             last element was popped.",
+            "O(N) for N popped elements.",
+            "Takes elements from the tail of a list. The key goes with its last element.",
         )
-        .history(&[("6.2.0", "Added the `count` argument.")])
+        .history(&[("6.2.0", "Takes a count.")])
         .arguments(&[key("key", 0), integer("count").since("6.2.0").optional()]),
     row("rpoplpush", 3, &[F::Write, F::Denyoom], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Rw, K::Insert])])
         .docs(
             "1.2.0",
             "O(1)",
-            "Returns the last element of a list after removing and pushing it to another \
-             list. Deletes the list if the last element was popped.",
+            "Pops the tail of a list, and pushes that element onto the head of a list.",
         )
-        .deprecated("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments")
+        .deprecated("6.2.0", "`LMOVE ... RIGHT LEFT`")
         .arguments(&[key("source", 0), key("destination", 1)]),
     row("rpush", -3, &[F::Write, F::Denyoom, F::Fast], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "1.0.0",
-            ADD_COMPLEXITY,
-            "Appends one or more elements to a list. Creates the key if it doesn't exist.",
+            "O(N) for N given elements.",
+            "Puts elements at the tail of a list, which is created if needed.",
         )
-        .history(&[("2.4.0", "Accepts multiple `element` arguments.")])
+        .history(&[("2.4.0", "Takes several elements.")])
         .arguments(&[key("key", 0), string("element").multiple()]),
     row("rpushx", -3, &[F::Write, F::Denyoom, F::Fast], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
-        .docs("2.2.0", ADD_COMPLEXITY, "Appends an element to a list only when the list exists.")
-        .history(&[("4.0.0", "Accepts multiple `element` arguments.")])
+        .docs("2.2.0", "O(N) for N given elements.", "As RPUSH, but creates no list.")
+        .history(&[("4.0.0", "Takes several elements.")])
         .arguments(&[key("key", 0), string("element").multiple()]),
 ];

@@ -31,11 +31,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[C::Scripting],
     )
     .properties(&[P::MayReplicate])
-    .keys(&[at(2, counted(0, 1, 1), &[K::Rw, K::Access, K::Update]).notes(
-        "We cannot tell how the keys will be used so we assume the worst, RW and \
-             UPDATE",
-    )])
-    .docs("2.6.0", "Depends on the script that is executed.", "Executes a server-side Lua script.")
+    .keys(&[at(2, counted(0, 1, 1), &[K::Rw, K::Access, K::Update])
+        .notes("A script may read or write each of its keys.")])
+    .docs(
+        "2.6.0",
+        "That of the script's commands.",
+        "Runs the given Lua script as one atomic step.",
+    )
     .arguments(EVAL_ARGUMENTS),
     row(
         "eval_ro",
@@ -43,15 +45,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Readonly, F::Noscript, F::Stale, F::SkipMonitor, F::NoMandatoryKeys, F::MovableKeys],
         &[C::Scripting],
     )
-    .keys(&[at(2, counted(0, 1, 1), &[K::Ro, K::Access]).notes(
-        "We cannot tell how the keys will be used so we assume the worst, RO and \
-             ACCESS",
-    )])
-    .docs(
-        "7.0.0",
-        "Depends on the script that is executed.",
-        "Executes a read-only server-side Lua script.",
-    )
+    .keys(&[
+        at(2, counted(0, 1, 1), &[K::Ro, K::Access]).notes("The script may read each of its keys.")
+    ])
+    .docs("7.0.0", "That of the script's commands.", "As EVAL, but the script may not write.")
     .arguments(EVAL_ARGUMENTS),
     row(
         "evalsha",
@@ -63,8 +60,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
     .keys(&[at(2, counted(0, 1, 1), &[K::Rw, K::Access, K::Update])])
     .docs(
         "2.6.0",
-        "Depends on the script that is executed.",
-        "Executes a server-side Lua script by SHA1 digest.",
+        "That of the script's commands.",
+        "Runs the cached script that has the given SHA-1.",
     )
     .arguments(EVALSHA_ARGUMENTS),
     row(
@@ -74,11 +71,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[C::Scripting],
     )
     .keys(&[at(2, counted(0, 1, 1), &[K::Ro, K::Access])])
-    .docs(
-        "7.0.0",
-        "Depends on the script that is executed.",
-        "Executes a read-only server-side Lua script by SHA1 digest.",
-    )
+    .docs("7.0.0", "That of the script's commands.", "As EVALSHA, but the script may not write.")
     .arguments(EVALSHA_ARGUMENTS),
     row(
         "fcall",
@@ -87,11 +80,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[C::Scripting],
     )
     .properties(&[P::MayReplicate])
-    .keys(&[at(2, counted(0, 1, 1), &[K::Rw, K::Access, K::Update]).notes(
-        "We cannot tell how the keys will be used so we assume the worst, RW and \
-             UPDATE",
-    )])
-    .docs("7.0.0", "Depends on the function that is executed.", "Invokes a function.")
+    .keys(&[at(2, counted(0, 1, 1), &[K::Rw, K::Access, K::Update])
+        .notes("A script may read or write each of its keys.")])
+    .docs(
+        "7.0.0",
+        "That of the function's commands.",
+        "Runs a function of a loaded library as one atomic step.",
+    )
     .arguments(FCALL_ARGUMENTS),
     row(
         "fcall_ro",
@@ -99,50 +94,49 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Readonly, F::Noscript, F::Stale, F::SkipMonitor, F::NoMandatoryKeys, F::MovableKeys],
         &[C::Scripting],
     )
-    .keys(&[at(2, counted(0, 1, 1), &[K::Ro, K::Access]).notes(
-        "We cannot tell how the keys will be used so we assume the worst, RO and \
-             ACCESS",
-    )])
-    .docs("7.0.0", "Depends on the function that is executed.", "Invokes a read-only function.")
+    .keys(&[
+        at(2, counted(0, 1, 1), &[K::Ro, K::Access]).notes("The script may read each of its keys.")
+    ])
+    .docs(
+        "7.0.0",
+        "That of the function's commands.",
+        "As FCALL, for a function with the flag `no-writes`.",
+    )
     .arguments(FCALL_ARGUMENTS),
     row("function", -2, &[], &[]).docs(
         "7.0.0",
-        "Depends on subcommand.",
-        "A container for function commands.",
+        "That of the subcommand.",
+        "Groups the subcommands that manage libraries of functions.",
     ),
     row("function|delete", 3, &[F::Write, F::Noscript], &[C::Scripting])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .docs("7.0.0", "O(1)", "Deletes a library and its functions.")
+        .docs("7.0.0", "O(N) for N functions of the library.", "Removes one library.")
         .arguments(&[string("library-name")]),
     row("function|dump", 2, &[F::Noscript], &[C::Scripting]).docs(
         "7.0.0",
-        "O(N) where N is the number of functions",
-        "Dumps all libraries into a serialized binary payload.",
+        "O(N) for N bytes of code.",
+        "Serializes all libraries for FUNCTION RESTORE.",
     ),
     row("function|flush", -2, &[F::Write, F::Noscript], &[C::Scripting])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .docs(
-            "7.0.0",
-            "O(N) where N is the number of functions deleted",
-            "Deletes all libraries and functions.",
-        )
+        .docs("7.0.0", "O(N) for N functions.", "Removes all libraries.")
         .arguments(&[
             one_of("flush-type", &[token("async", "ASYNC"), token("sync", "SYNC")]).optional()
         ]),
     row("function|help", 2, &[F::Loading, F::Stale], &[C::Scripting]).docs(
         "7.0.0",
         "O(1)",
-        "Returns helpful text about the different subcommands.",
+        "Lists the subcommands of FUNCTION.",
     ),
     row("function|kill", 2, &[F::Noscript, F::AllowBusy], &[C::Scripting])
         .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
-        .docs("7.0.0", "O(1)", "Terminates a function during execution."),
+        .docs("7.0.0", "O(1)", "Stops the running function, unless that function has written."),
     row("function|list", -2, &[F::Noscript], &[C::Scripting])
         .tips(&["nondeterministic_output_order"])
         .docs(
             "7.0.0",
-            "O(N) where N is the number of functions",
-            "Returns information about all libraries.",
+            "O(N) for N functions.",
+            "Describes the libraries and their functions, on request with the code.",
         )
         .arguments(&[
             string("library-name-pattern").token("LIBRARYNAME").optional(),
@@ -150,14 +144,18 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("function|load", -3, &[F::Write, F::Denyoom, F::Noscript], &[C::Scripting])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .docs("7.0.0", "O(1) (considering compilation time is redundant)", "Creates a library.")
+        .docs(
+            "7.0.0",
+            "O(N) for N bytes of code.",
+            "Compiles and stores a library. REPLACE lets it replace a library of the same name.",
+        )
         .arguments(&[token("replace", "REPLACE").optional(), string("function-code")]),
     row("function|restore", -3, &[F::Write, F::Denyoom, F::Noscript], &[C::Scripting])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .docs(
             "7.0.0",
-            "O(N) where N is the number of functions on the payload",
-            "Restores all libraries from a payload.",
+            "O(N) for N bytes of code.",
+            "Loads the libraries in a payload of FUNCTION DUMP.",
         )
         .arguments(&[
             string("serialized-value"),
@@ -169,14 +167,18 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("function|stats", 2, &[F::Noscript, F::AllowBusy], &[C::Scripting])
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
-        .docs("7.0.0", "O(1)", "Returns information about a function during execution."),
+        .docs(
+            "7.0.0",
+            "O(1)",
+            "Reports the running function, and the numbers of libraries and functions.",
+        ),
     row("script", -2, &[], &[]).docs(
         "2.6.0",
-        "Depends on subcommand.",
-        "A container for Lua scripts management commands.",
+        "That of the subcommand.",
+        "Groups the subcommands that manage cached and running scripts.",
     ),
     row("script|debug", 3, &[F::Noscript], &[C::Scripting])
-        .docs("3.2.0", "O(1)", "Sets the debug mode of server-side Lua scripts.")
+        .docs("3.2.0", "O(1)", "Accepts only NO: Pollux has no debugger for scripts.")
         .arguments(&[one_of(
             "mode",
             &[token("yes", "YES"), token("sync", "SYNC"), token("no", "NO")],
@@ -185,36 +187,31 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
         .docs(
             "2.6.0",
-            "O(N) with N being the number of scripts to check (so checking a single \
-             script is an O(1) operation).",
-            "Determines whether server-side Lua scripts exist in the script cache.",
+            "O(N) for N given digests.",
+            "Reports for each SHA-1 whether its script is cached.",
         )
         .arguments(&[string("sha1").multiple()]),
     row("script|flush", -2, &[F::Noscript], &[C::Scripting])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .docs(
-            "2.6.0",
-            "O(N) with N being the number of scripts in cache",
-            "Removes all server-side Lua scripts from the script cache.",
-        )
-        .history(&[("6.2.0", "Added the `ASYNC` and `SYNC` flushing mode modifiers.")])
+        .docs("2.6.0", "O(N) for N cached scripts.", "Empties the cache of scripts.")
+        .history(&[("6.2.0", "New options: ASYNC, SYNC.")])
         .arguments(&[one_of("flush-type", &[token("async", "ASYNC"), token("sync", "SYNC")])
             .since("6.2.0")
             .optional()]),
     row("script|help", 2, &[F::Loading, F::Stale], &[C::Scripting]).docs(
         "5.0.0",
         "O(1)",
-        "Returns helpful text about the different subcommands.",
+        "Lists the subcommands of SCRIPT.",
     ),
     row("script|kill", 2, &[F::Noscript, F::AllowBusy], &[C::Scripting])
         .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
-        .docs("2.6.0", "O(1)", "Terminates a server-side Lua script during execution."),
+        .docs("2.6.0", "O(1)", "Stops the running script, unless that script has written."),
     row("script|load", 3, &[F::Noscript, F::Stale], &[C::Scripting])
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .docs(
             "2.6.0",
-            "O(N) with N being the length in bytes of the script body.",
-            "Loads a server-side Lua script to the script cache.",
+            "O(N) for N bytes of the script.",
+            "Compiles and caches a script, and gives the SHA-1 for EVALSHA.",
         )
         .arguments(&[string("script")]),
     row("script|show", 3, &[F::Noscript, F::Stale], &[C::Scripting])

@@ -72,8 +72,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("ft.cursor", -2, &[], &[]).docs(
         "1.1.0",
-        "Depends on subcommand.",
-        "A container for the cursors of FT.AGGREGATE.",
+        "That of the subcommand.",
+        "Groups the subcommands for the cursors of FT.AGGREGATE.",
     ),
     row("ft.cursor|del", 4, &[F::Readonly], &[C::Search])
         .docs("1.1.0", "O(1)", "Removes a cursor.")

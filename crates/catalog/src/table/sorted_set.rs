@@ -33,21 +33,18 @@ const COMBINE_STORE_ARGUMENTS: &[Argument] = &[
     integer("weight").token("WEIGHTS").optional().multiple(),
     AGGREGATE,
 ];
-const LIMITED_RANGE_COMPLEXITY: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-    number of elements being returned. If M is constant (e.g. always asking for \
-    the first 10 elements with LIMIT), you can consider it O(log(N)).";
+const RANGE_COMPLEXITY: &str = "O(log N + M) for M returned members among N.";
+const REMOVAL_COMPLEXITY: &str = "O(M log N) for M removed members among N.";
+const COMBINATION_COMPLEXITY: &str =
+    "O(N + M log M) for N members of all given keys, and M members of the result.";
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("bzmpop", -5, &[F::Write, F::Blocking, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(2, counted(0, 1, 1), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "7.0.0",
-            "O(K) + O(M*log(N)) where K is the number of provided keys, N being the \
-             number of elements in the sorted set, and M being the number of elements \
-             popped.",
-            "Removes and returns a member by score from one or more sorted sets. Blocks \
-             until a member is available otherwise. Deletes the sorted set if the last \
-             element was popped.",
+            "O(K + M log N) for K given keys, and M popped members among N.",
+            "As ZMPOP, but waits while all sorted sets are empty.",
         )
         .arguments(&[
             double("timeout"),
@@ -60,38 +57,32 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, up_to(-2, 1, 0), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "5.0.0",
-            "O(log(N)) with N being the number of elements in the sorted set.",
-            "Removes and returns the member with the highest score from one or more \
-             sorted sets. Blocks until a member available otherwise.  Deletes the sorted \
-             set if the last element was popped.",
+            "O(K + log N) for K given keys and N members.",
+            "As ZPOPMAX on the first sorted set that has members. Waits while all are empty.",
         )
-        .history(&[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")])
+        .history(&[("6.0.0", "The timeout may have decimals.")])
         .arguments(&[key("key", 0).multiple(), double("timeout")]),
     row("bzpopmin", -3, &[F::Write, F::Blocking, F::Fast], &[C::SortedSet])
         .keys(&[at(1, up_to(-2, 1, 0), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "5.0.0",
-            "O(log(N)) with N being the number of elements in the sorted set.",
-            "Removes and returns the member with the lowest score from one or more sorted \
-             sets. Blocks until a member is available otherwise. Deletes the sorted set \
-             if the last element was popped.",
+            "O(K + log N) for K given keys and N members.",
+            "As ZPOPMIN on the first sorted set that has members. Waits while all are empty.",
         )
-        .history(&[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")])
+        .history(&[("6.0.0", "The timeout may have decimals.")])
         .arguments(&[key("key", 0).multiple(), double("timeout")]),
     row("zadd", -4, &[F::Write, F::Denyoom, F::Fast], &[C::SortedSet])
         .elements(3, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
             "1.2.0",
-            "O(log(N)) for each item added, where N is the number of elements in the \
-             sorted set.",
-            "Adds one or more members to a sorted set, or updates their scores. Creates \
-             the key if it doesn't exist.",
+            "O(log N) for each given member, among N members.",
+            "Puts members with their scores into a sorted set, or changes their scores.",
         )
         .history(&[
-            ("2.4.0", "Accepts multiple elements."),
-            ("3.0.2", "Added the `XX`, `NX`, `CH` and `INCR` options."),
-            ("6.2.0", "Added the `GT` and `LT` options."),
+            ("2.4.0", "Takes several members."),
+            ("3.0.2", "New options: NX, XX, CH, INCR."),
+            ("6.2.0", "New conditions: GT, LT."),
         ])
         .arguments(&[
             key("key", 0),
@@ -103,24 +94,18 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("zcard", 2, &[F::Readonly, F::Fast], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ro])])
-        .docs("1.2.0", "O(1)", "Returns the number of members in a sorted set.")
+        .docs("1.2.0", "O(1)", "Counts the members of a sorted set.")
         .arguments(&[key("key", 0)]),
     row("zcount", 4, &[F::Readonly, F::Fast], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "2.0.0",
-            "O(log(N)) with N being the number of elements in the sorted set.",
-            "Returns the count of members in a sorted set that have scores within a range.",
-        )
+        .docs("2.0.0", "O(log N) for N members.", "Counts the members between two scores.")
         .arguments(&[key("key", 0), double("min"), double("max")]),
     row("zdiff", -3, &[F::Readonly, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, counted(0, 1, 1), &[K::Ro, K::Access])])
         .docs(
             "6.2.0",
-            "O(L + (N-K)log(N)) worst case where L is the total number of elements in all \
-             the sets, N is the size of the first set, and K is the size of the result \
-             set.",
-            "Returns the difference between multiple sorted sets.",
+            COMBINATION_COMPLEXITY,
+            "Lists the members of the first sorted set that no other given key has.",
         )
         .arguments(&[
             integer("numkeys"),
@@ -129,69 +114,51 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("zdiffstore", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, counted(0, 1, 1), &[K::Ro, K::Access])])
-        .docs(
-            "6.2.0",
-            "O(L + (N-K)log(N)) worst case where L is the total number of elements in all \
-             the sets, N is the size of the first set, and K is the size of the result \
-             set.",
-            "Stores the difference of multiple sorted sets in a key.",
-        )
+        .docs("6.2.0", COMBINATION_COMPLEXITY, "Writes the result of ZDIFF to a key.")
         .arguments(&[key("destination", 0), integer("numkeys"), key("key", 1).multiple()]),
     row("zincrby", 4, &[F::Write, F::Denyoom, F::Fast], &[C::SortedSet])
         .elements(3, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
             "1.2.0",
-            "O(log(N)) where N is the number of elements in the sorted set.",
-            "Increments the score of a member in a sorted set.",
+            "O(log N) for N members.",
+            "Adds to a member's score. A missing member begins at 0.",
         )
         .arguments(&[key("key", 0), integer("increment"), string("member")]),
     row("zinter", -3, &[F::Readonly, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, counted(0, 1, 1), &[K::Ro, K::Access])])
         .docs(
             "6.2.0",
-            "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K \
-             being the number of input sorted sets and M being the number of elements in \
-             the resulting sorted set.",
-            "Returns the intersect of multiple sorted sets.",
+            COMBINATION_COMPLEXITY,
+            "Lists the members that all given keys have, with combined scores.",
         )
         .arguments(COMBINE_ARGUMENTS),
     row("zintercard", -3, &[F::Readonly, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, counted(0, 1, 1), &[K::Ro, K::Access])])
         .docs(
             "7.0.0",
-            "O(N*K) worst case with N being the smallest input sorted set, K being the \
-             number of input sorted sets.",
-            "Returns the number of members of the intersect of multiple sorted sets.",
+            "O(N * K) for K keys, of which the smallest has N members.",
+            "Counts the members that all given keys have, up to a limit.",
         )
         .arguments(INTERCARD_ARGUMENTS),
     row("zinterstore", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, counted(0, 1, 1), &[K::Ro, K::Access])])
-        .docs(
-            "2.0.0",
-            "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K \
-             being the number of input sorted sets and M being the number of elements in \
-             the resulting sorted set.",
-            "Stores the intersect of multiple sorted sets in a key.",
-        )
+        .docs("2.0.0", COMBINATION_COMPLEXITY, "Writes the result of ZINTER to a key.")
         .arguments(COMBINE_STORE_ARGUMENTS),
     row("zlexcount", 4, &[F::Readonly, F::Fast], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.8.9",
-            "O(log(N)) with N being the number of elements in the sorted set.",
-            "Returns the number of members in a sorted set within a lexicographical range.",
+            "O(log N) for N members.",
+            "Counts the members between two names, where all scores are equal.",
         )
         .arguments(&[key("key", 0), string("min"), string("max")]),
     row("zmpop", -4, &[F::Write, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, counted(0, 1, 1), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "7.0.0",
-            "O(K) + O(M*log(N)) where K is the number of provided keys, N being the \
-             number of elements in the sorted set, and M being the number of elements \
-             popped.",
-            "Returns the highest- or lowest-scoring members from one or more sorted sets \
-             after removing them. Deletes the sorted set if the last member was popped.",
+            "O(K + M log N) for K given keys, and M popped members among N.",
+            "Pops members from one end of the first sorted set that has any.",
         )
         .arguments(&[
             integer("numkeys"),
@@ -202,30 +169,22 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("zmscore", -3, &[F::Readonly, F::Fast], &[C::SortedSet])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "6.2.0",
-            "O(N) where N is the number of members being requested.",
-            "Returns the score of one or more members in a sorted set.",
-        )
+        .docs("6.2.0", "O(N) for N given members.", "As ZSCORE, for several members.")
         .arguments(&[key("key", 0), string("member").multiple()]),
     row("zpopmax", -2, &[F::Write, F::Fast], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
         .docs(
             "5.0.0",
-            "O(log(N)*M) with N being the number of elements in the sorted set, and M \
-             being the number of elements popped.",
-            "Returns the highest-scoring members from a sorted set after removing them. \
-             Deletes the sorted set if the last member was popped.",
+            "O(M log N) for M popped members among N.",
+            "Takes members from the high end of a sorted set.",
         )
         .arguments(&[key("key", 0), integer("count").optional()]),
     row("zpopmin", -2, &[F::Write, F::Fast], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
         .docs(
             "5.0.0",
-            "O(log(N)*M) with N being the number of elements in the sorted set, and M \
-             being the number of elements popped.",
-            "Returns the lowest-scoring members from a sorted set after removing them. \
-             Deletes the sorted set if the last member was popped.",
+            "O(M log N) for M popped members among N.",
+            "Takes members from the low end of a sorted set.",
         )
         .arguments(&[key("key", 0), integer("count").optional()]),
     row("zrandmember", -2, &[F::Readonly], &[C::SortedSet])
@@ -233,8 +192,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .docs(
             "6.2.0",
-            "O(N) where N is the number of members returned",
-            "Returns one or more random members from a sorted set.",
+            "O(M log N) for M picked members among N.",
+            "Picks members of a sorted set at random. A negative count allows repeats.",
         )
         .arguments(&[
             key("key", 0),
@@ -245,11 +204,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.2.0",
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-             number of elements returned.",
-            "Returns members in a sorted set within a range of indexes.",
+            RANGE_COMPLEXITY,
+            "Lists the members between two ranks, scores or names, in either direction.",
         )
-        .history(&[("6.2.0", "Added the `REV`, `BYSCORE`, `BYLEX` and `LIMIT` options.")])
+        .history(&[("6.2.0", "New options: BYSCORE, BYLEX, REV, LIMIT.")])
         .arguments(&[
             key("key", 0),
             string("start"),
@@ -268,10 +226,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.8.9",
-            LIMITED_RANGE_COMPLEXITY,
-            "Returns members in a sorted set within a lexicographical range.",
+            RANGE_COMPLEXITY,
+            "Lists the members between two names, where all scores are equal.",
         )
-        .deprecated("6.2.0", "`ZRANGE` with the `BYLEX` argument")
+        .deprecated("6.2.0", "`ZRANGE ... BYLEX`")
         .arguments(&[
             key("key", 0),
             string("min"),
@@ -280,13 +238,9 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("zrangebyscore", -4, &[F::Readonly], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "1.0.5",
-            LIMITED_RANGE_COMPLEXITY,
-            "Returns members in a sorted set within a range of scores.",
-        )
-        .history(&[("2.0.0", "Added the `WITHSCORES` modifier.")])
-        .deprecated("6.2.0", "`ZRANGE` with the `BYSCORE` argument")
+        .docs("1.0.5", RANGE_COMPLEXITY, "Lists the members between two scores, the lowest first.")
+        .history(&[("2.0.0", "New option: WITHSCORES.")])
+        .deprecated("6.2.0", "`ZRANGE ... BYSCORE`")
         .arguments(&[
             key("key", 0),
             double("min"),
@@ -298,9 +252,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, ONE, &[K::Ro, K::Access])])
         .docs(
             "6.2.0",
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-             number of elements stored into the destination key.",
-            "Stores a range of members from sorted set in a key.",
+            "O(log N + M log M) for M stored members among N.",
+            "Writes the result of ZRANGE to a key.",
         )
         .arguments(&[
             key("dst", 0),
@@ -316,62 +269,45 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.0.0",
-            "O(log(N))",
-            "Returns the index of a member in a sorted set ordered by ascending scores.",
+            "O(log N) for N members.",
+            "Gives a member's rank, where the lowest score has rank 0.",
         )
-        .history(&[("7.2.0", "Added the optional `WITHSCORE` argument.")])
+        .history(&[("7.2.0", "New option: WITHSCORE.")])
         .arguments(&[key("key", 0), string("member"), token("withscore", "WITHSCORE").optional()]),
     row("zrem", -3, &[F::Write, F::Fast], &[C::SortedSet])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "1.2.0",
-            "O(M*log(N)) with N being the number of elements in the sorted set and M the \
-             number of elements to be removed.",
-            "Removes one or more members from a sorted set. Deletes the sorted set if all \
-             members were removed.",
+            "O(log N) for each given member, among N members.",
+            "Takes the given members out of a sorted set. The key goes with its last member.",
         )
-        .history(&[("2.4.0", "Accepts multiple elements.")])
+        .history(&[("2.4.0", "Takes several members.")])
         .arguments(&[key("key", 0), string("member").multiple()]),
     row("zremrangebylex", 4, &[F::Write], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "2.8.9",
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-             number of elements removed by the operation.",
-            "Removes members in a sorted set within a lexicographical range. Deletes the \
-             sorted set if all members were removed.",
+            REMOVAL_COMPLEXITY,
+            "Deletes the members between two names, where all scores are equal.",
         )
         .arguments(&[key("key", 0), string("min"), string("max")]),
     row("zremrangebyrank", 4, &[F::Write], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
-        .docs(
-            "2.0.0",
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-             number of elements removed by the operation.",
-            "Removes members in a sorted set within a range of indexes. Deletes the \
-             sorted set if all members were removed.",
-        )
+        .docs("2.0.0", REMOVAL_COMPLEXITY, "Deletes the members between two ranks.")
         .arguments(&[key("key", 0), integer("start"), integer("stop")]),
     row("zremrangebyscore", 4, &[F::Write], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
-        .docs(
-            "1.2.0",
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-             number of elements removed by the operation.",
-            "Removes members in a sorted set within a range of scores. Deletes the sorted \
-             set if all members were removed.",
-        )
+        .docs("1.2.0", REMOVAL_COMPLEXITY, "Deletes the members between two scores.")
         .arguments(&[key("key", 0), double("min"), double("max")]),
     row("zrevrange", -4, &[F::Readonly], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.2.0",
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-             number of elements returned.",
-            "Returns members in a sorted set within a range of indexes in reverse order.",
+            RANGE_COMPLEXITY,
+            "Lists the members between two ranks, counted from the highest score.",
         )
-        .deprecated("6.2.0", "`ZRANGE` with the `REV` argument")
+        .deprecated("6.2.0", "`ZRANGE ... REV`")
         .arguments(&[
             key("key", 0),
             integer("start"),
@@ -380,12 +316,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("zrevrangebylex", -4, &[F::Readonly], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "2.8.9",
-            LIMITED_RANGE_COMPLEXITY,
-            "Returns members in a sorted set within a lexicographical range in reverse order.",
-        )
-        .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments")
+        .docs("2.8.9", RANGE_COMPLEXITY, "As ZRANGEBYLEX, from the last name to the first.")
+        .deprecated("6.2.0", "`ZRANGE ... BYLEX REV`")
         .arguments(&[
             key("key", 0),
             string("max"),
@@ -394,13 +326,9 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("zrevrangebyscore", -4, &[F::Readonly], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "2.2.0",
-            LIMITED_RANGE_COMPLEXITY,
-            "Returns members in a sorted set within a range of scores in reverse order.",
-        )
-        .history(&[("2.1.6", "`min` and `max` can be exclusive.")])
-        .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments")
+        .docs("2.2.0", RANGE_COMPLEXITY, "Lists the members between two scores, the highest first.")
+        .history(&[("2.1.6", "A bound that begins with `(` is left out.")])
+        .deprecated("6.2.0", "`ZRANGE ... BYSCORE REV`")
         .arguments(&[
             key("key", 0),
             double("max"),
@@ -413,37 +341,35 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.0.0",
-            "O(log(N))",
-            "Returns the index of a member in a sorted set ordered by descending scores.",
+            "O(log N) for N members.",
+            "Gives a member's rank, where the highest score has rank 0.",
         )
-        .history(&[("7.2.0", "Added the optional `WITHSCORE` argument.")])
+        .history(&[("7.2.0", "New option: WITHSCORE.")])
         .arguments(&[key("key", 0), string("member"), token("withscore", "WITHSCORE").optional()]),
     row("zscan", -3, &[F::Readonly], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
-        .docs("2.8.0", SCAN_COMPLEXITY, "Iterates over members and scores of a sorted set.")
+        .docs(
+            "2.8.0",
+            SCAN_COMPLEXITY,
+            "Gives the next members of a sorted set with their scores, and a cursor to go on with.",
+        )
         .arguments(&scan_arguments_with(token("noscores", "NOSCORES"))),
     row("zscore", 3, &[F::Readonly, F::Fast], &[C::SortedSet])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("1.2.0", "O(1)", "Returns the score of a member in a sorted set.")
+        .docs("1.2.0", "O(1)", "Reads a member's score.")
         .arguments(&[key("key", 0), string("member")]),
     row("zunion", -3, &[F::Readonly, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, counted(0, 1, 1), &[K::Ro, K::Access])])
         .docs(
             "6.2.0",
-            "O(N)+O(M*log(M)) with N being the sum of the sizes of the input sorted sets, \
-             and M being the number of elements in the resulting sorted set.",
-            "Returns the union of multiple sorted sets.",
+            COMBINATION_COMPLEXITY,
+            "Lists the members that any of the given keys has, with combined scores.",
         )
         .arguments(COMBINE_ARGUMENTS),
     row("zunionstore", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, counted(0, 1, 1), &[K::Ro, K::Access])])
-        .docs(
-            "2.0.0",
-            "O(N)+O(M log(M)) with N being the sum of the sizes of the input sorted sets, \
-             and M being the number of elements in the resulting sorted set.",
-            "Stores the union of multiple sorted sets in a key.",
-        )
+        .docs("2.0.0", COMBINATION_COMPLEXITY, "Writes the result of ZUNION to a key.")
         .arguments(COMBINE_STORE_ARGUMENTS),
 ];

@@ -28,9 +28,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
             "5.0.0",
-            "O(1) for each message ID processed.",
-            "Returns the number of messages that were successfully acknowledged by the \
-             consumer group member of a stream.",
+            "O(log N) for each ID, among N pending entries.",
+            "Marks pending entries of a group as done.",
         )
         .arguments(&[key("key", 0), string("group"), string("id").multiple()]),
     row("xackdel", -6, &[F::Write, F::Fast], &[C::Stream])
@@ -38,21 +37,16 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs("8.2.0", PER_ID_AND_GROUP, "Acknowledges pending entries, and deletes them.")
         .arguments(&[key("key", 0), string("group"), REFERENCES, IDS]),
     row("xadd", -5, &[F::Write, F::Denyoom, F::Fast], &[C::Stream])
-        .keys(&[at(1, ONE, &[K::Rw, K::Update])
-            .notes("UPDATE instead of INSERT because of the optional trimming feature")])
+        .keys(&[at(1, ONE, &[K::Rw, K::Update]).notes("MAXLEN and MINID remove entries.")])
         .tips(&["nondeterministic_output"])
         .docs(
             "5.0.0",
-            "O(1) when adding a new entry, O(N) when trimming where N being the number of \
-             entries evicted.",
-            "Appends a new message to a stream. Creates the key if it doesn't exist.",
+            "O(1), plus the entries that are trimmed.",
+            "Adds an entry at the end of a stream, and gives its ID. Can also trim the stream.",
         )
         .history(&[
-            (
-                "6.2.0",
-                "Added the `NOMKSTREAM` option, `MINID` trimming strategy and the `LIMIT` option.",
-            ),
-            ("7.0.0", "Added support for the `<ms>-*` explicit ID form."),
+            ("6.2.0", "New options: NOMKSTREAM, MINID, LIMIT."),
+            ("7.0.0", "An ID may have `*` as its sequence number."),
         ])
         .arguments(&[
             key("key", 0),
@@ -76,14 +70,12 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .docs(
             "6.2.0",
-            "O(1) if COUNT is small.",
-            "Changes, or acquires, ownership of messages in a consumer group, as if the \
-             messages were delivered to as consumer group member.",
+            "O(M log N) for M examined entries among N pending entries.",
+            "Hands the pending entries that have waited long enough to a consumer, with a cursor.",
         )
         .history(&[(
             "7.0.0",
-            "Added an element to the reply array, containing deleted entries the command \
-             cleared from the PEL",
+            "The reply also names the pending entries that were deleted from the stream.",
         )])
         .arguments(&[
             key("key", 0),
@@ -107,9 +99,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .docs(
             "5.0.0",
-            "O(log N) with N being the number of messages in the PEL of the consumer group.",
-            "Changes, or acquires, ownership of a message in a consumer group, as if the \
-             message was delivered a consumer group member.",
+            "O(log N) for each ID, among N pending entries.",
+            "Hands the given pending entries to a consumer, if they have waited long enough.",
         )
         .arguments(&[
             key("key", 0),
@@ -128,9 +119,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "5.0.0",
-            "O(1) for each single item to delete in the stream, regardless of the stream \
-             size.",
-            "Returns the number of messages after removing them from a stream.",
+            "O(log N) for each ID, among N entries.",
+            "Deletes entries of a stream by their IDs.",
         )
         .arguments(&[key("key", 0), string("id").multiple()]),
     row("xdelex", -5, &[F::Write, F::Fast], &[C::Stream])
@@ -139,13 +129,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0), REFERENCES, IDS]),
     row("xgroup", -2, &[], &[]).docs(
         "5.0.0",
-        "Depends on subcommand.",
-        "A container for consumer groups commands.",
+        "That of the subcommand.",
+        "Groups the subcommands that manage consumer groups.",
     ),
     row("xgroup|create", -5, &[F::Write, F::Denyoom], &[C::Stream])
         .keys(&[at(2, ONE, &[K::Rw, K::Insert])])
-        .docs("5.0.0", "O(1)", "Creates a consumer group.")
-        .history(&[("7.0.0", "Added the `entries_read` named argument.")])
+        .docs("5.0.0", "O(1)", "Adds a consumer group, which reads the entries after a given ID.")
+        .history(&[("7.0.0", "New option: ENTRIESREAD.")])
         .arguments(&[
             key("key", 0),
             string("group"),
@@ -155,29 +145,33 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("xgroup|createconsumer", 5, &[F::Write, F::Denyoom], &[C::Stream])
         .keys(&[at(2, ONE, &[K::Rw, K::Insert])])
-        .docs("6.2.0", "O(1)", "Creates a consumer in a consumer group.")
+        .docs("6.2.0", "O(1)", "Adds a consumer to a group before its first read.")
         .arguments(&[key("key", 0), string("group"), string("consumer")]),
     row("xgroup|delconsumer", 5, &[F::Write], &[C::Stream])
         .keys(&[at(2, ONE, &[K::Rw, K::Delete])])
-        .docs("5.0.0", "O(1)", "Deletes a consumer from a consumer group.")
+        .docs(
+            "5.0.0",
+            "O(N) for N pending entries of the consumer.",
+            "Removes a consumer from a group, with its pending entries.",
+        )
         .arguments(&[key("key", 0), string("group"), string("consumer")]),
     row("xgroup|destroy", 4, &[F::Write], &[C::Stream])
         .keys(&[at(2, ONE, &[K::Rw, K::Delete])])
         .docs(
             "5.0.0",
-            "O(N) where N is the number of entries in the group's pending entries list (PEL).",
-            "Destroys a consumer group.",
+            "O(1). The pending entries are freed in the background.",
+            "Removes a group, with its consumers and pending entries.",
         )
         .arguments(&[key("key", 0), string("group")]),
     row("xgroup|help", 2, &[F::Loading, F::Stale], &[C::Stream]).docs(
         "5.0.0",
         "O(1)",
-        "Returns helpful text about the different subcommands.",
+        "Lists the subcommands of XGROUP.",
     ),
     row("xgroup|setid", -5, &[F::Write], &[C::Stream])
         .keys(&[at(2, ONE, &[K::Rw, K::Update])])
-        .docs("5.0.0", "O(1)", "Sets the last-delivered ID of a consumer group.")
-        .history(&[("7.0.0", "Added the optional `entries_read` argument.")])
+        .docs("5.0.0", "O(1)", "Changes the ID after which a group goes on reading.")
+        .history(&[("7.0.0", "New option: ENTRIESREAD.")])
         .arguments(&[
             key("key", 0),
             string("group"),
@@ -190,36 +184,52 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0), string("pid"), string("iid"), string("stream-id")]),
     row("xinfo", -2, &[], &[]).docs(
         "5.0.0",
-        "Depends on subcommand.",
-        "A container for stream introspection commands.",
+        "That of the subcommand.",
+        "Groups the subcommands that describe streams, groups and consumers.",
     ),
     row("xinfo|consumers", 4, &[F::Readonly], &[C::Stream])
         .keys(&[at(2, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
-        .docs("5.0.0", "O(1)", "Returns a list of the consumers in a consumer group.")
-        .history(&[("7.2.0", "Added the `inactive` field.")])
+        .docs(
+            "5.0.0",
+            "O(N) for N consumers.",
+            "Describes each consumer of a group: pending entries and idle time.",
+        )
+        .history(&[("7.2.0", "New in the reply: `inactive`.")])
         .arguments(&[key("key", 0), string("group")]),
     row("xinfo|groups", 3, &[F::Readonly], &[C::Stream])
         .keys(&[at(2, ONE, &[K::Ro, K::Access])])
-        .docs("5.0.0", "O(1)", "Returns a list of the consumer groups of a stream.")
-        .history(&[("7.0.0", "Added the `entries-read` and `lag` fields")])
+        .docs(
+            "5.0.0",
+            "O(N) for N groups.",
+            "Describes each group of a stream: position, lag and pending entries.",
+        )
+        .history(&[("7.0.0", "New in the reply: `entries-read`, `lag`.")])
         .arguments(&[key("key", 0)]),
     row("xinfo|help", 2, &[F::Loading, F::Stale], &[C::Stream]).docs(
         "5.0.0",
         "O(1)",
-        "Returns helpful text about the different subcommands.",
+        "Lists the subcommands of XINFO.",
     ),
     row("xinfo|stream", -3, &[F::Readonly], &[C::Stream])
         .keys(&[at(2, ONE, &[K::Ro, K::Access])])
-        .docs("5.0.0", "O(1)", "Returns information about a stream.")
+        .docs(
+            "5.0.0",
+            "O(1). With FULL, O(N) for N listed entries.",
+            "Describes a stream. FULL adds its entries, groups and consumers.",
+        )
         .history(&[
-            ("6.0.0", "Added the `FULL` modifier."),
+            ("6.0.0", "New option: FULL."),
             (
                 "7.0.0",
-                "Added the `max-deleted-entry-id`, `entries-added`, \
-             `recorded-first-entry-id`, `entries-read` and `lag` fields",
+                "New in the reply: `entries-added`, `max-deleted-entry-id`, \
+                 `recorded-first-entry-id`, and for groups `entries-read` and `lag`.",
             ),
-            ("7.2.0", "Added the `active-time` field, and changed the meaning of `seen-time`."),
+            (
+                "7.2.0",
+                "A consumer has `active-time` for its last delivery, and `seen-time` for its \
+                 last attempt.",
+            ),
         ])
         .arguments(&[
             key("key", 0),
@@ -231,7 +241,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("xlen", 2, &[F::Readonly, F::Fast], &[C::Stream])
         .keys(&[at(1, ONE, &[K::Ro])])
-        .docs("5.0.0", "O(1)", "Return the number of messages in a stream.")
+        .docs("5.0.0", "O(1)", "Counts the entries of a stream.")
         .arguments(&[key("key", 0)]),
     row("xnack", -7, &[F::Write, F::Fast], &[C::Stream])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
@@ -252,15 +262,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .docs(
             "5.0.0",
-            "O(N) with N being the number of elements returned, so asking for a small \
-             fixed number of entries per call is O(1). O(M), where M is the total number \
-             of entries scanned when used with the IDLE filter. When the command returns \
-             just the summary and the list of consumers is small, it runs in O(1) time; \
-             otherwise, an additional O(N) time for iterating every consumer.",
-            "Returns the information and entries from a stream consumer group's pending \
-             entries list.",
+            "O(N) for N examined entries. Without a range, N is the number of consumers.",
+            "Lists or sums up the entries that a group has delivered, and that nobody has \
+             acknowledged.",
         )
-        .history(&[("6.2.0", "Added the `IDLE` option and exclusive range intervals.")])
+        .history(&[("6.2.0", "New filter: IDLE. A bound that begins with `(` is left out.")])
         .arguments(&[
             key("key", 0),
             string("group"),
@@ -280,12 +286,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "5.0.0",
-            "O(N) with N being the number of elements being returned. If N is constant \
-             (e.g. always asking for the first 10 elements with COUNT), you can consider \
-             it O(1).",
-            "Returns the messages from a stream within a range of IDs.",
+            "O(log N + M) for M returned entries among N.",
+            "Reads the entries between two IDs, the oldest first.",
         )
-        .history(&[("6.2.0", "Added exclusive ranges.")])
+        .history(&[("6.2.0", "A bound that begins with `(` is left out.")])
         .arguments(&[
             key("key", 0),
             string("start"),
@@ -297,9 +301,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[behind("STREAMS", 1, up_to(-1, 1, 2), &[K::Ro, K::Access])])
         .docs(
             "5.0.0",
-            "",
-            "Returns messages from multiple streams with IDs greater than the ones \
-             requested. Blocks until a message is available otherwise.",
+            "O(log N + M) for each stream, with M returned entries among N.",
+            "Reads the entries after given IDs from streams. BLOCK waits for new entries.",
         )
         .arguments(&[
             integer("count").token("COUNT").optional(),
@@ -311,13 +314,9 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[behind("STREAMS", 4, up_to(-1, 1, 2), &[K::Ro, K::Access])])
         .docs(
             "5.0.0",
-            "For each stream mentioned: O(M) with M being the number of elements \
-             returned. If M is constant (e.g. always asking for the first 10 elements \
-             with COUNT), you can consider it O(1). On the other side when XREADGROUP \
-             blocks, XADD will pay the O(N) time in order to serve the N clients blocked \
-             on the stream getting new data.",
-            "Returns new or historical messages from a stream for a consumer in a group. \
-             Blocks until a message is available otherwise.",
+            "O(log N + M) for each stream, with M returned entries among N.",
+            "Reads entries as a consumer of a group, which notes them as pending. BLOCK waits \
+             for new entries.",
         )
         .arguments(&[
             block("group-block", &[string("group"), string("consumer")]).token("GROUP"),
@@ -331,12 +330,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "5.0.0",
-            "O(N) with N being the number of elements returned. If N is constant (e.g. \
-             always asking for the first 10 elements with COUNT), you can consider it \
-             O(1).",
-            "Returns the messages from a stream within a range of IDs in reverse order.",
+            "O(log N + M) for M returned entries among N.",
+            "Reads the entries between two IDs, the newest first.",
         )
-        .history(&[("6.2.0", "Added exclusive ranges.")])
+        .history(&[("6.2.0", "A bound that begins with `(` is left out.")])
         .arguments(&[
             key("key", 0),
             string("end"),
@@ -345,8 +342,12 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("xsetid", -3, &[F::Write, F::Denyoom, F::Fast], &[C::Stream])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("5.0.0", "O(1)", "An internal command for replicating stream values.")
-        .history(&[("7.0.0", "Added the `entries_added` and `max_deleted_entry_id` arguments.")])
+        .docs(
+            "5.0.0",
+            "O(1)",
+            "Overwrites a stream's last ID and its counters, as copies of a stream need it.",
+        )
+        .history(&[("7.0.0", "New options: ENTRIESADDED, MAXDELETEDID.")])
         .arguments(&[
             key("key", 0),
             string("last-id"),
@@ -358,11 +359,9 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output"])
         .docs(
             "5.0.0",
-            "O(N), with N being the number of evicted entries. Constant times are very \
-             small however, since entries are organized in macro nodes containing \
-             multiple entries that can be released with a single deallocation.",
-            "Deletes messages from the beginning of a stream.",
+            "O(N) for N removed entries.",
+            "Deletes the oldest entries of a stream, down to a length or up to an ID.",
         )
-        .history(&[("6.2.0", "Added the `MINID` trimming strategy and the `LIMIT` option.")])
+        .history(&[("6.2.0", "New options: MINID, LIMIT.")])
         .arguments(&[key("key", 0), TRIM, REFERENCES.since("8.2.0")]),
 ];

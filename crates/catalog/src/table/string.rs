@@ -6,11 +6,7 @@ use crate::row::{
 };
 use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
-const PER_BYTE: &str = "O(N) where N is the length of the value.";
-const RANGE_COMPLEXITY: &str = "O(N) where N is the length of the returned string. The complexity is \
-    ultimately determined by the returned length, but because creating a \
-    substring from an existing string is very cheap, it can be considered O(1) \
-    for small strings.";
+const PER_BYTE: &str = "O(N) for N bytes of the value.";
 
 const SECONDS: Argument = integer("seconds").token("EX");
 const MS: Argument = integer("milliseconds").token("PX");
@@ -34,11 +30,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "2.0.0",
-            "O(1). The amortized time complexity is O(1) assuming the appended value is \
-             small and the already present value is of any size, since the dynamic string \
-             library used by Redis will double the free space available on every \
-             reallocation.",
-            "Appends a string to the value of a key. Creates the key if it doesn't exist.",
+            "O(N) for N appended bytes, on average.",
+            "Adds bytes at the end of a string, and gives the new length.",
         )
         .arguments(&[key("key", 0), string("value")]),
     row("decr", 2, &[F::Write, F::Denyoom, F::Fast], &[C::String])
@@ -46,18 +39,12 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs(
             "1.0.0",
             "O(1)",
-            "Decrements the integer value of a key by one. Uses 0 as initial value if the \
-             key doesn't exist.",
+            "Subtracts 1 from the integer in a string. A missing key counts as 0.",
         )
         .arguments(&[key("key", 0)]),
     row("decrby", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
-        .docs(
-            "1.0.0",
-            "O(1)",
-            "Decrements a number from the integer value of a key. Uses 0 as initial value \
-             if the key doesn't exist.",
-        )
+        .docs("1.0.0", "O(1)", "Subtracts from the integer in a string. A missing key counts as 0.")
         .arguments(&[key("key", 0), integer("decrement")]),
     row("delex", -2, &[F::Write, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
@@ -74,60 +61,42 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0)]),
     row("get", 2, &[F::Readonly, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("1.0.0", "O(1)", "Returns the string value of a key.")
+        .docs("1.0.0", "O(1)", "Reads a string.")
         .arguments(&[key("key", 0)]),
     row("getdel", 2, &[F::Write, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
-        .docs("6.2.0", "O(1)", "Returns the string value of a key after deleting the key.")
+        .docs("6.2.0", "O(1)", "Reads a string, and removes its key.")
         .arguments(&[key("key", 0)]),
     row("getex", -2, &[F::Write, F::Fast], &[C::String])
-        .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])
-            .notes("RW and UPDATE because it changes the TTL")])
-        .docs(
-            "6.2.0",
-            "O(1)",
-            "Returns the string value of a key after setting its expiration time.",
+        .keys(
+            &[at(1, ONE, &[K::Rw, K::Access, K::Update]).notes("The options write the deadline.")],
         )
+        .docs("6.2.0", "O(1)", "Reads a string, and changes its deadline.")
         .arguments(&[key("key", 0), EXPIRE_OR_PERSIST]),
     row("getrange", 4, &[F::Readonly], &[C::String])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("2.4.0", RANGE_COMPLEXITY, "Returns a substring of the string stored at a key.")
+        .docs(
+            "2.4.0",
+            "O(N) for N returned bytes.",
+            "Reads the bytes between two offsets of a string.",
+        )
         .arguments(&[key("key", 0), integer("start"), integer("end")]),
     row("getset", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
-        .docs(
-            "1.0.0",
-            "O(1)",
-            "Returns the previous string value of a key after setting it to a new value.",
-        )
-        .deprecated("6.2.0", "`SET` with the `!GET` argument")
+        .docs("1.0.0", "O(1)", "Writes a string, and gives the string that it replaces.")
+        .deprecated("6.2.0", "`SET ... GET`")
         .arguments(&[key("key", 0), string("value")]),
     row("incr", 2, &[F::Write, F::Denyoom, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
-        .docs(
-            "1.0.0",
-            "O(1)",
-            "Increments the integer value of a key by one. Uses 0 as initial value if the \
-             key doesn't exist.",
-        )
+        .docs("1.0.0", "O(1)", "Adds 1 to the integer in a string. A missing key counts as 0.")
         .arguments(&[key("key", 0)]),
     row("incrby", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
-        .docs(
-            "1.0.0",
-            "O(1)",
-            "Increments the integer value of a key by a number. Uses 0 as initial value \
-             if the key doesn't exist.",
-        )
+        .docs("1.0.0", "O(1)", "Adds to the integer in a string. A missing key counts as 0.")
         .arguments(&[key("key", 0), integer("increment")]),
     row("incrbyfloat", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
-        .docs(
-            "2.6.0",
-            "O(1)",
-            "Increment the floating point value of a key by a number. Uses 0 as initial \
-             value if the key doesn't exist.",
-        )
+        .docs("2.6.0", "O(1)", "Adds to the decimal number in a string. A missing key counts as 0.")
         .arguments(&[key("key", 0), double("increment")]),
     row("increx", -2, &[F::Write, F::Denyoom, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
@@ -149,8 +118,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, up_to(1, 1, 0), &[K::Ro, K::Access])])
         .docs(
             "7.0.0",
-            "O(N*M) where N and M are the lengths of s1 and s2, respectively",
-            "Finds the longest common substring.",
+            "O(N * M) for strings of N and M bytes.",
+            "Computes the longest subsequence that two strings share, or its length or positions.",
         )
         .arguments(&[
             key("key1", 0),
@@ -166,28 +135,20 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["request_policy:multi_shard"])
         .docs(
             "1.0.0",
-            "O(N) where N is the number of keys to retrieve.",
-            "Atomically returns the string values of one or more keys.",
+            "O(N) for N given keys.",
+            "Reads several strings, with null for each key that holds none.",
         )
         .arguments(&[key("key", 0).multiple()]),
     row("mset", -3, &[F::Write, F::Denyoom], &[C::String])
         .properties(&[P::KeyByKey])
         .keys(&[at(1, up_to(-1, 2, 0), &[K::Ow, K::Update])])
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
-        .docs(
-            "1.0.1",
-            "O(N) where N is the number of keys to set.",
-            "Atomically creates or modifies the string values of one or more keys.",
-        )
+        .docs("1.0.1", "O(N) for N given keys.", "Writes several strings in one step.")
         .arguments(&[block("data", &[key("key", 0), string("value")]).multiple()]),
     row("msetex", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::String])
         .keys(&[at(1, counted(0, 1, 2), &[K::Ow, K::Update])])
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
-        .docs(
-            "8.4.0",
-            "O(N) where N is the number of keys to set.",
-            "Sets several strings with one deadline.",
-        )
+        .docs("8.4.0", "O(N) for N given keys.", "Sets several strings with one deadline.")
         .arguments(&[
             integer("numkeys"),
             block("data", &[key("key", 0), string("value")]).multiple(),
@@ -198,37 +159,31 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, up_to(-1, 2, 0), &[K::Ow, K::Insert])])
         .docs(
             "1.0.1",
-            "O(N) where N is the number of keys to set.",
-            "Atomically modifies the string values of one or more keys only when all keys \
-             don't exist.",
+            "O(N) for N given keys.",
+            "Writes several strings in one step, unless any of the keys exists.",
         )
         .arguments(&[block("data", &[key("key", 0), string("value")]).multiple()]),
     row("psetex", 4, &[F::Write, F::Denyoom], &[C::String])
         .expiry_from(4)
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
-        .docs(
-            "2.6.0",
-            "O(1)",
-            "Sets both string value and expiration time in milliseconds of a key. The key \
-             is created if it doesn't exist.",
-        )
-        .deprecated("2.6.12", "`SET` with the `PX` argument")
+        .docs("2.6.0", "O(1)", "Writes a string with a deadline, in milliseconds from now.")
+        .deprecated("2.6.12", "`SET ... PX`")
         .arguments(&[key("key", 0), integer("milliseconds"), string("value")]),
     row("set", -3, &[F::Write, F::Denyoom], &[C::String])
         .expiry_from(5)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update, K::VariableFlags])
-            .notes("RW and ACCESS due to the optional `GET` argument")])
+            .notes("With GET, the command reads the old value.")])
         .docs(
             "1.0.0",
             "O(1)",
-            "Sets the string value of a key, ignoring its type. The key is created if it \
-             doesn't exist.",
+            "Writes a string, which replaces a value of any type. Options add a condition or a \
+             deadline.",
         )
         .history(&[
-            ("2.6.12", "Added the `EX`, `PX`, `NX` and `XX` options."),
-            ("6.0.0", "Added the `KEEPTTL` option."),
-            ("6.2.0", "Added the `GET`, `EXAT` and `PXAT` option."),
-            ("7.0.0", "Allowed the `NX` and `GET` options to be used together."),
+            ("2.6.12", "New options: NX, XX, EX, PX."),
+            ("6.0.0", "New option: KEEPTTL."),
+            ("6.2.0", "New options: GET, EXAT, PXAT."),
+            ("7.0.0", "GET also works with NX."),
         ])
         .arguments(&[
             key("key", 0),
@@ -252,37 +207,29 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("setex", 4, &[F::Write, F::Denyoom], &[C::String])
         .expiry_from(4)
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
-        .docs(
-            "2.0.0",
-            "O(1)",
-            "Sets the string value and expiration time of a key. Creates the key if it \
-             doesn't exist.",
-        )
-        .deprecated("2.6.12", "`SET` with the `EX` argument")
+        .docs("2.0.0", "O(1)", "Writes a string with a deadline, in seconds from now.")
+        .deprecated("2.6.12", "`SET ... EX`")
         .arguments(&[key("key", 0), integer("seconds"), string("value")]),
     row("setnx", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Ow, K::Insert])])
-        .docs("1.0.0", "O(1)", "Set the string value of a key only when the key doesn't exist.")
-        .deprecated("2.6.12", "`SET` with the `NX` argument")
+        .docs("1.0.0", "O(1)", "Writes a string, unless the key exists.")
+        .deprecated("2.6.12", "`SET ... NX`")
         .arguments(&[key("key", 0), string("value")]),
     row("setrange", 4, &[F::Write, F::Denyoom], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
             "2.2.0",
-            "O(1), not counting the time taken to copy the new string in place. Usually, \
-             this string is very small so the amortized complexity is O(1). Otherwise, \
-             complexity is O(M) with M being the length of the value argument.",
-            "Overwrites a part of a string value with another by an offset. Creates the \
-             key if it doesn't exist.",
+            "O(N) for N written bytes, plus the bytes by which the string grows.",
+            "Writes bytes at an offset of a string. A gap is filled with zero bytes.",
         )
         .arguments(&[key("key", 0), integer("offset"), string("value")]),
     row("strlen", 2, &[F::Readonly, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Ro])])
-        .docs("2.2.0", "O(1)", "Returns the length of a string value.")
+        .docs("2.2.0", "O(1)", "Gives the number of bytes in a string.")
         .arguments(&[key("key", 0)]),
     row("substr", 4, &[F::Readonly], &[C::String])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("1.0.0", RANGE_COMPLEXITY, "Returns a substring from a string value.")
+        .docs("1.0.0", "O(N) for N returned bytes.", "The older name of GETRANGE.")
         .deprecated("2.0.0", "`GETRANGE`")
         .arguments(&[key("key", 0), integer("start"), integer("end")]),
 ];

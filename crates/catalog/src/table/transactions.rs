@@ -12,24 +12,28 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[C::Transaction],
     )
     .properties(&[P::NeverQueued, P::EndsQueue])
-    .docs("2.0.0", "O(N), when N is the number of queued commands", "Discards a transaction."),
+    .docs(
+        "2.0.0",
+        "O(N) for N queued commands.",
+        "Drops the commands that were queued since MULTI, and ends WATCH.",
+    ),
     row("exec", 1, &[F::Noscript, F::Loading, F::Stale, F::SkipSlowlog], &[C::Transaction])
         .properties(&[P::Exec, P::NeverQueued, P::EndsQueue])
         .docs(
             "1.2.0",
-            "Depends on commands in the transaction",
-            "Executes all commands in a transaction.",
+            "That of the queued commands.",
+            "Runs the queued commands as one atomic step, unless a watched key has changed.",
         ),
     row("multi", 1, &[F::Noscript, F::Loading, F::Stale, F::Fast, F::AllowBusy], &[C::Transaction])
         .properties(&[P::NeverQueued])
-        .docs("1.2.0", "O(1)", "Starts a transaction."),
+        .docs("1.2.0", "O(1)", "Begins to queue this connection's commands for EXEC."),
     row(
         "unwatch",
         1,
         &[F::Noscript, F::Loading, F::Stale, F::Fast, F::AllowBusy],
         &[C::Transaction],
     )
-    .docs("2.2.0", "O(1)", "Forgets about watched keys of a transaction."),
+    .docs("2.2.0", "O(N) for N watched keys.", "Ends WATCH for all keys of this connection."),
     row(
         "watch",
         -2,
@@ -40,8 +44,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
     .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro])])
     .docs(
         "2.2.0",
-        "O(1) for every key.",
-        "Monitors changes to keys to determine the execution of a transaction.",
+        "O(N) for N given keys.",
+        "Makes the next EXEC fail if any of these keys changes before.",
     )
     .arguments(&[key("key", 0).multiple()]),
 ];

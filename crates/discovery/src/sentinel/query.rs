@@ -57,7 +57,7 @@ const SUBCOMMANDS: [(&str, i8); 23] = [
 ];
 
 const HELP: &[&str] = &[
-    "SENTINEL <subcommand> [<arg> ...]. <name> is that of an instance. Subcommands are:",
+    "SENTINEL <subcommand> [<argument> ...], with one of these, where <name> names an instance:",
     "CKQUORUM <name>",
     "    Whether enough config servers are in touch to change a master.",
     "CONFIG GET <pattern>",

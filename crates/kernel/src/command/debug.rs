@@ -87,7 +87,7 @@ fn debug(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
 fn help(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let reply = &mut cx.command.reply;
     reply.array(2 * SUBCOMMANDS.len() + 1);
-    reply.simple("DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
+    reply.simple(&super::help::title("debug"));
     for Subcommand { name, syntax, summary, .. } in SUBCOMMANDS {
         reply.simple(format!("{name} {syntax}").trim_end());
         reply.simple(&format!("    {summary}"));

@@ -36,18 +36,19 @@ pub(crate) fn help(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
+/// The first line of a HELP text.
+pub(crate) fn title(container: &str) -> String {
+    format!("{} <subcommand> [<argument> ...], with one of these:", container.to_ascii_uppercase())
+}
+
 fn lines(container: &CommandSpec, version: RedisVersion) -> Vec<String> {
-    let name = container.name.to_ascii_uppercase();
-    let mut lines =
-        vec![format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")];
+    let mut lines = vec![title(container.name)];
     let is_bound =
         |spec: &&CommandSpec| table::handler(spec.id).is_some() && versions::exists(spec, version);
-    let is_help = |spec: &CommandSpec| spec.short_name() == "help";
-    for spec in container.subcommands().iter().filter(is_bound).filter(|spec| !is_help(spec)) {
+    for spec in container.subcommands().iter().filter(is_bound) {
         let syntax = format!("{} {}", spec.short_name().to_ascii_uppercase(), Syntax(spec));
         lines.push(syntax.trim_end().to_owned());
-        lines.push(format!("    {}.", spec.docs.summary.trim_end_matches('.')));
+        lines.push(format!("    {}", spec.docs.summary));
     }
-    lines.extend(["HELP".to_owned(), "    Print this help.".to_owned()]);
     lines
 }

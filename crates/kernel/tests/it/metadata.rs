@@ -6,7 +6,8 @@
 //! ```
 //!
 //! What Pollux says is that of 7.2, so beside a redis-server 7.0 the changes since then are listed, each with its reason;
-//! beside 7.2 everything must be equal. `REDIS_SERVER` names the server.
+//! beside 7.2 all facts must be equal. The descriptions are Pollux's own, so no sentence may be equal.
+//! `REDIS_SERVER` names the server.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,20 +42,12 @@ const FIELDS: [&str; 10] = [
     "subcommands",
 ];
 
-/// Fields of COMMAND DOCS but for the arguments and subcommands.
-const DOCS: [&str; 8] = [
-    "summary",
-    "since",
-    "group",
-    "complexity",
-    "doc_flags",
-    "deprecated_since",
-    "replaced_by",
-    "history",
-];
+/// The facts of COMMAND DOCS, except for arguments and subcommands.
+const DOCS: [&str; 5] = ["since", "group", "doc_flags", "deprecated_since", "history"];
+/// The fields that are written in Pollux's own words. The entries of `history` have such a text, too.
+const TEXTS: [&str; 4] = ["summary", "complexity", "replaced_by", "notes"];
 
 const CHANGES: &[Change] = &[
-    Change { field: "summary", commands: &["*"], reason: "7.2: written anew, as sentences" },
     Change { field: "display", commands: &["*"], reason: "7.2: arguments have a text to display" },
     Change { field: "arguments", commands: RENAMED, reason: "7.2: named, or nested, anew" },
     Change { field: "arguments", commands: &["zrank", "zrevrank"], reason: "7.2: WITHSCORE" },
@@ -117,30 +110,8 @@ const CHANGES: &[Change] = &[
         reason: "7.2: what is new in it",
     },
     Change { field: "since", commands: &["client|pause"], reason: "7.2: a mistake put right" },
-    Change {
-        field: "complexity",
-        commands: &[
-            "cluster|getkeysinslot",
-            "cluster|replicas",
-            "cluster|slaves",
-            "geodist",
-            "geohash",
-            "geopos",
-            "hscan",
-            "psubscribe",
-            "punsubscribe",
-            "sscan",
-            "sunsubscribe",
-            "unsubscribe",
-            "xread",
-            "zrandmember",
-            "zscan",
-        ],
-        reason: "7.2: put right, or in other words",
-    },
     Change { field: "doc_flags", commands: DEPRECATED, reason: "7.2: deprecated" },
     Change { field: "deprecated_since", commands: DEPRECATED, reason: "7.2: deprecated" },
-    Change { field: "replaced_by", commands: DEPRECATED, reason: "7.2: deprecated" },
 ];
 
 const DEPRECATED: &[&str] = &["psetex", "quit", "setex", "setnx"];
@@ -274,7 +245,8 @@ fn canonical(value: &Response) -> String {
                 let is_set = text(name) == "flags";
                 format!("{}: {}", text(name), if is_set { sorted(value) } else { canonical(value) })
             };
-            let all: BTreeSet<String> = pairs.iter().map(one).collect();
+            let facts = pairs.iter().filter(|(name, _)| !TEXTS.contains(&&*text(name)));
+            let all: BTreeSet<String> = facts.map(one).collect();
             format!("{all:?}")
         }
         Response::Array(items) => {
@@ -313,7 +285,7 @@ fn note_info(command: &Response, facts: &mut Facts) {
 
 /// An item of COMMAND DOCS, and its subcommands. What is not there is empty.
 fn note_docs(name: &str, docs: &Response, facts: &mut Facts) {
-    let known = DOCS.iter().chain(&["arguments", "subcommands"]);
+    let known = DOCS.iter().chain(&TEXTS).chain(&["arguments", "subcommands"]);
     let known: BTreeSet<&str> = known.copied().collect();
     for (field, _) in pairs(docs) {
         assert!(known.contains(&*text(field)), "{name} has an unknown field {field:?}");
@@ -321,6 +293,7 @@ fn note_docs(name: &str, docs: &Response, facts: &mut Facts) {
     for field in DOCS {
         let value = docs.get(field).map_or_else(String::new, |value| match field {
             "doc_flags" => sorted(value),
+            "history" => items(value).iter().map(|entry| text(&items(entry)[0]) + " ").collect(),
             _ => canonical(value),
         });
         facts.insert((name.to_owned(), field), value);
@@ -368,6 +341,7 @@ fn names(facts: &Facts) -> BTreeSet<String> {
 fn processes_say_the_same_of_their_commands() {
     let redis = RedisServer::start().expect("redis-server can be started");
     let pollux = Server::start();
+    assert_own_words(pollux.address(), &redis.address());
     let mut redis = Asked::connect(&redis.address());
     let mut pollux = Asked::connect(pollux.address());
     let (theirs, ours) = (redis.facts(), pollux.facts());
@@ -409,6 +383,44 @@ fn processes_say_the_same_of_their_commands() {
         }
     }
     lists_are_equal(&mut redis, &mut pollux, &added);
+}
+
+/// The sentences of COMMAND DOCS, of the notes in COMMAND, and of each HELP, in lower case.
+fn sentences(address: &str) -> BTreeSet<String> {
+    fn collect(value: &Response, is_text: bool, found: &mut Vec<String>) {
+        match value {
+            Response::Map(pairs) => pairs.iter().for_each(|(name, value)| {
+                let name = text(name);
+                collect(value, name == "history" || TEXTS.contains(&&*name), found);
+            }),
+            Response::Array(items) => items.iter().for_each(|item| collect(item, is_text, found)),
+            other if is_text => found.push(text(other)),
+            _ => {}
+        }
+    }
+    let (mut server, mut found) = (Asked::connect(address), Vec::new());
+    collect(&server.ask(&[b"COMMAND"]), false, &mut found);
+    collect(&server.ask(&[b"COMMAND", b"DOCS"]), false, &mut found);
+    for name in server.list(&["FILTERBY", "PATTERN", "*|help"]) {
+        let words: Vec<&[u8]> = name.split('|').map(str::as_bytes).collect();
+        let Response::Array(lines) = server.ask(&words) else { continue };
+        // The other lines are names and argument lists.
+        found.push(text(&lines[0]));
+        found.extend(lines.iter().map(text).filter(|line| line.starts_with(' ')));
+    }
+    let parts = found.iter().flat_map(|text| text.split(". "));
+    // Bare forms such as `O(1)`, versions and names of commands have no word in lower case after a space.
+    let has_words =
+        |part: &&str| part.trim().split(' ').skip(1).any(|it| it.starts_with(char::is_lowercase));
+    parts.filter(has_words).map(|part| part.trim().trim_end_matches('.').to_lowercase()).collect()
+}
+
+/// Fails if Pollux describes a command with a sentence that the other server has, too.
+pub(crate) fn assert_own_words(pollux: &str, other: &str) {
+    let (ours, theirs) = (sentences(pollux), sentences(other));
+    assert!(ours.len() > 500 && theirs.len() > 500, "{} and {}", ours.len(), theirs.len());
+    let shared: Vec<&String> = ours.intersection(&theirs).collect();
+    assert!(shared.is_empty(), "{} sentences are equal: {shared:#?}", shared.len());
 }
 
 /// COMMAND LIST with each filter, and COMMAND COUNT.

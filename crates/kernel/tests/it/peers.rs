@@ -33,6 +33,14 @@ fn newer_commands_get_the_same_replies() {
     }
 }
 
+#[test]
+fn commands_are_described_in_our_own_words() {
+    for peer in Peer::ALL {
+        let server = peer.start().unwrap();
+        crate::metadata::assert_own_words(Server::start().address(), &server.address());
+    }
+}
+
 /// Writes all types with old and newer commands. Then a field has a deadline, and a group has pending entries.
 fn write(master: &mut Client, peer: Peer, seed: u64) {
     write_some(master, seed, STEPS);
