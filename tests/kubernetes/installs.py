@@ -192,3 +192,4 @@ class Installs:
             rolled_out("pollux")
             wait("statefulset/pollux", "jsonpath={.status.readyReplicas}=3")
         assert kubectl(secrets) == before and self.connect("pollux", "tls", **tls).get("kept") == b"1"
+        assert get("netpol pollux")["metadata"]["annotations"]["pollux.dev/admit-exposed"] == "false"

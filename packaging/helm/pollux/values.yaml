@@ -77,7 +77,7 @@ networkPolicy:
   clients:
     - podSelector: {}
   # Whether all addresses may connect to an instance whose Service is a LoadBalancer or a NodePort.
-  # true, false or auto: true unless you have changed `clients`.
+  # true, false or auto: true unless you have changed `clients`, or an upgrade finds the policy closed.
   admitExposed: auto
   # Who may reach console, REST API and metrics, for example Prometheus.
   console: []

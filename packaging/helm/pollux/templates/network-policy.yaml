@@ -3,6 +3,12 @@
 {{- $admitExposed := .Values.networkPolicy.admitExposed }}
 {{- if not (kindIs "bool" $admitExposed) }}
 {{- $admitExposed = eq (toJson .Values.networkPolicy.clients) `[{"podSelector":{}}]` }}
+{{- /* An upgrade opens nothing that was closed. The policy of chart 0.4.0 has no annotation, and was closed. */}}
+{{- $found := lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace (include "pollux.name" .) }}
+{{- $seesNothing := empty (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- if and .Release.IsUpgrade (or $found $seesNothing) }}
+{{- $admitExposed = and $admitExposed (eq (dig "metadata" "annotations" "pollux.dev/admit-exposed" "" $found) "true") }}
+{{- end }}
 {{- end }}
 # The operator adds a policy that names each port in use, for network plugins that ignore endPort.
 apiVersion: networking.k8s.io/v1
