@@ -70,6 +70,9 @@ pub struct CreateGlobal {
     /// Where other regions reach this region's gateways, each `host:port`. Default: the config servers' own addresses.
     #[serde(default)]
     pub advertise: Vec<String>,
+    /// Only check. The answer has the warnings, and no token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// A token with which other regions join.
@@ -79,6 +82,7 @@ pub struct GlobalInvite {
     pub token: String,
     /// After a creation: the ID of the operation, whose result is a text.
     pub operation: Option<u64>,
+    /// What stops working or gets much dearer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -116,6 +120,9 @@ pub struct JoinGlobal {
     /// The limit of each channel to and from this region. 0: no limit.
     #[serde(default)]
     pub bytes_per_second: u64,
+    /// Only check. No operation begins, and the result in the answer is the list of warnings.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// What a join does with the shared keys that the instance has.
@@ -181,6 +188,9 @@ pub struct PromotePlan {
     pub missing: Vec<MissingWrites>,
     /// The ID of the operation, whose result is a text. `None` in a dry run.
     pub operation: Option<u64>,
+    /// What else the promotion changes for clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

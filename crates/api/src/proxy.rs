@@ -90,7 +90,7 @@ pub struct ScalePlan {
     /// The slots that change their shard, in words.
     #[serde(default)]
     pub moves: Vec<String>,
-    /// What `force` has overridden, and what could not be checked.
+    /// What `force` has overridden, what stops working or gets much dearer, and what could not be checked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// The operation that tracks the scaling. No operation is recorded while a config server runs 0.2.0.

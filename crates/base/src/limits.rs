@@ -13,3 +13,5 @@ pub const UNAUTHENTICATED_BULK_BYTES_MAX: usize = 16_384;
 pub const INLINE_BYTES_MAX: usize = 64 << 10;
 /// Replicas of one shard.
 pub const REPLICAS_COUNT_MAX: usize = 5;
+/// In a global instance: what APPEND, SETRANGE, LINSERT and a JSON edit may send of a value that is there already.
+pub const RESENT_BYTES_MAX: usize = 4 << 20;

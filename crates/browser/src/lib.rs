@@ -33,6 +33,7 @@ mod server;
 mod slots;
 mod target;
 mod value;
+mod workload;
 
 pub use audit::audit_entry;
 pub use browser::Browser;
@@ -43,8 +44,9 @@ pub use keys::{Search, find, unmatched_patterns};
 pub use pace::RequestKind;
 pub use prefixes::find_prefixes;
 pub use removal::{check as check_removal, remove};
-pub use report::{clients, close_client, slow_commands, version_differences};
+pub use report::{clients, close_client, slow_commands};
 pub use sample::sample_collections;
 pub use server::ConfigServer;
 pub use slots::large_slots;
 pub use value::{Part, page};
+pub use workload::{add_activity, add_filters};

@@ -30,6 +30,8 @@ use wire::resp::response::{
 
 use crate::target::Target;
 
+/// The name of these connections in CLIENT LIST.
+pub(crate) const CLIENT_NAME: &str = "pollux-console";
 /// How long connecting and the handshake may take.
 const OPEN: Duration = Duration::from_secs(2);
 /// The bytes that are read from the socket at once.
@@ -142,7 +144,7 @@ impl Link {
         check_node(&self.greet(&hello.words()).await?, target.node)
             .map_err(|found| LinkError::Unreachable(format!("{} is {found}", target.address)))?;
         self.greet(&[Verb::COMMAND, Verb::Client.name()]).await?;
-        self.greet(&["HELLO", "3", "SETNAME", "pollux-console"]).await?;
+        self.greet(&["HELLO", "3", "SETNAME", CLIENT_NAME]).await?;
         let mut setup = Batch::of(&[b"CLIENT", b"NO-TOUCH", b"ON"]);
         // An instance without shards does not need READONLY, and its error is ignored.
         setup.add(&[b"READONLY"]);

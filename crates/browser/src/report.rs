@@ -1,10 +1,10 @@
 //! The clients of an instance's nodes and proxies, and their slow commands.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use api::{ApiError, Bytes, ClientInfo, CloseClient, Edition, ErrorCode, SlowCommand};
-use base::{NodeId, RedisVersion};
+use base::NodeId;
 use protocol::proxied::{AT_PROXIES, proxy_of_client};
 use wire::resp::response::Response;
 
@@ -19,7 +19,7 @@ const LIMIT_MAX: usize = 10_000;
 
 /// Sends a command to every node of the instance. Nodes that do not answer are left out; it is an error if none
 /// answers.
-async fn of_all_nodes(
+pub(crate) async fn of_all_nodes(
     client: &InstanceClient,
     words: &[&[u8]],
 ) -> Result<Vec<(NodeId, Response)>, ApiError> {
@@ -69,28 +69,6 @@ fn lines_of(list: &Response) -> String {
     }
 }
 
-/// Describes how another version changes the commands that the nodes have counted, and those that proxies have `used`.
-pub async fn version_differences(
-    client: &InstanceClient,
-    from: RedisVersion,
-    to: RedisVersion,
-    mut used: BTreeSet<String>,
-) -> Result<Vec<String>, ApiError> {
-    let received = of_all_nodes(client, &[b"INFO", b"commandstats"]).await?;
-    for (_, info) in &received {
-        let name = |line: &str| Some(line.strip_prefix("cmdstat_")?.split_once(':')?.0.to_owned());
-        // The connection of this check has sent CLIENT NO-TOUCH.
-        used.extend(text(info).lines().filter_map(name).filter(|name| name != "client|no-touch"));
-    }
-    let used: Vec<_> = used.iter().filter_map(|name| catalog::find_full(name.as_bytes())).collect();
-    let mut found = catalog::versions::differences(from, to, &used);
-    let silent = client.nodes()?.into_iter().filter(|node| received.iter().all(|it| it.0 != *node));
-    found.extend(
-        silent.map(|node| format!("{node} does not answer, so its clients were not checked")),
-    );
-    Ok(found)
-}
-
 fn check_limit(limit: usize) -> Result<(), ApiError> {
     let is_good = (1..=LIMIT_MAX).contains(&limit);
     let error = || ApiError::new(ErrorCode::Invalid, format!("limit: 1 to {LIMIT_MAX}"));
@@ -135,6 +113,13 @@ fn slow(node: NodeId, log: &Response) -> Vec<SlowCommand> {
 /// The clients of all nodes and proxies, newest first.
 pub async fn clients(client: &InstanceClient, limit: usize) -> Result<Vec<ClientInfo>, ApiError> {
     check_limit(limit)?;
+    let mut all = all_clients(client).await?;
+    all.sort_by_key(|client| client.age_seconds);
+    all.truncate(limit);
+    Ok(all)
+}
+
+pub(crate) async fn all_clients(client: &InstanceClient) -> Result<Vec<ClientInfo>, ApiError> {
     let received = of_all_nodes(client, &[b"CLIENT", b"LIST"]).await?;
     let mut all = Vec::new();
     for (node, list) in &received {
@@ -142,8 +127,6 @@ pub async fn clients(client: &InstanceClient, limit: usize) -> Result<Vec<Client
     }
     let proxied = of_all_proxies(client, &[b"CLIENT", b"LIST"], Access::Read).await?;
     all.extend(proxied.lines().filter_map(|line| parse_client(None, line)));
-    all.sort_by_key(|client| client.age_seconds);
-    all.truncate(limit);
     Ok(all)
 }
 

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+pub use base::limits::RESENT_BYTES_MAX;
 use json::{Changes, Packed};
 use store::bloom::Filter;
 use store::{Kind, List, Typed, Value};
@@ -13,9 +14,6 @@ use wire::stream::{Node, StreamId};
 use crate::change::{Bytes, Element, TEXT};
 use crate::key::{Cause, Draft};
 use crate::plain;
-
-/// What APPEND, SETRANGE, LINSERT and a JSON edit may send of a value that is there already (bytes).
-pub const RESENT_BYTES_MAX: usize = 4 << 20;
 
 /// What a global instance does with an effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

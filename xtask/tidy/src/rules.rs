@@ -76,7 +76,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("api", &["base", "protocol", "trust"]),
-    ("cluster", &["base", "protocol", "acl", "api", "trust"]),
+    ("cluster", &["base", "protocol", "catalog", "acl", "api", "trust"]),
     ("metrics", &["base", "wire"]),
     ("console", &[]),
     ("programs", &["base", "api"]),

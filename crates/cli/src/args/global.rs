@@ -123,6 +123,12 @@ pub(crate) struct Create {
     /// Share only the keys of this pattern (as in KEYS); others stay in their region. May be given several times [default: all keys]
     #[arg(long, value_name = "GLOB")]
     pub(crate) keys: Vec<String>,
+    /// Only check, and show what would stop working or get much dearer
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do not ask about the consequences
+    #[arg(long)]
+    pub(crate) yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -140,8 +146,14 @@ pub(crate) struct Join {
     #[arg(long)]
     pub(crate) read_only: bool,
     /// With --read-only: go ahead although the instance has keys
-    #[arg(long, requires = "read_only", visible_alias = "yes")]
+    #[arg(long, requires = "read_only")]
     pub(crate) accept_data_loss: bool,
+    /// Only check, and show what would stop working or get much dearer
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do not ask about the consequences. With --read-only, also the same as --accept-data-loss
+    #[arg(long)]
+    pub(crate) yes: bool,
     /// For an instance with data of a former region. `replace` sets its shared keys aside in a file. `share` sends them to all
     /// regions, also keys that were deleted there [default for a removed region: replace]
     #[arg(long, value_name = "replace|share", value_parser = old_keys)]

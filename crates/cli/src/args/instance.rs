@@ -194,9 +194,12 @@ pub(crate) struct Set {
     /// Another specification of the same edition: see `pollux spec list`. The size changes while clients work; `none`: no limits
     #[arg(long, value_name = "SPEC", conflicts_with = "edition", group = "change")]
     pub(crate) spec: Option<String>,
-    /// Only check the change, and show what it would do to the data
+    /// Only check the change, and show what it would do to data and clients
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Do not ask about the consequences
+    #[arg(long)]
+    pub(crate) yes: bool,
     /// Go on although the data does not fit, and do not ask. Keys may be evicted
     #[arg(long)]
     pub(crate) force: bool,
@@ -257,6 +260,9 @@ pub(crate) struct Scale {
     /// Only show what would be done
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Do not ask about the consequences
+    #[arg(long)]
+    pub(crate) yes: bool,
     /// Go on although memory, disks, clocks or a lost zone speak against it. Keys may be evicted
     #[arg(long)]
     pub(crate) force: bool,

@@ -7,6 +7,7 @@ mod audit;
 mod backup;
 mod config;
 mod connection;
+mod consequences;
 mod drill;
 mod global;
 mod health;

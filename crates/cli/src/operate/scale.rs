@@ -4,7 +4,7 @@ use anyhow::Result;
 use api::{ScaleRequest, progress};
 
 use super::connection::{connect, unreachable};
-use super::watch;
+use super::{consequences, watch};
 use crate::args;
 use crate::out::say;
 
@@ -12,12 +12,15 @@ pub(super) async fn scale(args: &args::Scale) -> Result<()> {
     let client = connect(&args.at.dir)?;
     let args::Scale { ref name, shards, proxies, replicas, dry_run, force, .. } = *args;
     let size = ScaleRequest { shards, proxies, replicas, dry_run, force };
+    let trial = ScaleRequest { dry_run: true, ..size };
+    let tried = async { client.scale(name, &trial).await.map(|plan| plan.warnings) };
+    let agreed = consequences::ask(args.yes || force || dry_run, tried).await?;
     let plan = client.scale(name, &size).await;
     let plan = plan.map_err(|error| unreachable(&args.at.dir, error))?;
     for step in &plan.steps {
         say(format_args!("{name}: {step}"));
     }
-    plan.warnings.iter().for_each(|warning| say(format_args!("warning: {warning}")));
+    agreed.warn(&plan.warnings);
     if size.dry_run {
         plan.moves.iter().for_each(|one| say(format_args!("  {one}")));
         let told = if plan.steps.is_empty() { "nothing to do" } else { "nothing was changed" };

@@ -1,7 +1,6 @@
 //! `pollux instance set`: changes an instance live, and waits until its master goes by it.
 
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -9,12 +8,10 @@ use api::client::Client;
 use api::progress::Progress;
 use api::{ApiError, ChangeInstance, Edition, ErrorCode, InstanceStatus, ShardStatus};
 use base::Durability;
-use protocol::parameters::{
-    KEEP_TOGETHER, KEEP_TOGETHER_AUTO, REDIS_VERSION, is_without_effect, known_name,
-};
+use protocol::parameters::{KEEP_TOGETHER, KEEP_TOGETHER_AUTO, is_without_effect, known_name};
 
 use super::connection::{connect, unreachable};
-use super::{access, settings, watch};
+use super::{access, consequences, settings, watch};
 use crate::args;
 use crate::layout::{Found, INSTANCE, Layout};
 use crate::out::{Trouble, keep_for_json, say, say_json};
@@ -45,10 +42,12 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
     }
     let client = connect(&args.at.dir)?;
     let request = request(args);
-    confirm(&client, args, &request).await?;
+    let trial = ChangeInstance { dry_run: true, ..request.clone() };
+    let tried = async { client.change_instance(&args.name, &trial).await.map(|it| it.effects) };
+    let agreed = consequences::ask(args.yes || args.force || args.dry_run, tried).await?;
     let changed = client.change_instance(&args.name, &request).await;
     let mut instance = changed.map_err(|error| unreachable(&args.at.dir, error))?;
-    instance.effects.iter().for_each(|effect| say(format_args!("warning: {effect}")));
+    agreed.warn(&instance.effects);
     if args.dry_run {
         say(format_args!("{}: the change is possible; nothing was changed", args.name));
     } else {
@@ -71,30 +70,6 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
         say_json(&instance);
     }
     Ok(())
-}
-
-/// Asks the user at a terminal before a lower `maxmemory` evicts keys or stops writes, or another version changes replies.
-/// Scripts are not asked.
-async fn confirm(client: &Client, args: &args::Set, request: &ChangeInstance) -> Result<()> {
-    let mut names = request.set.keys().chain(&request.unset).map(|name| name.to_ascii_lowercase());
-    let is_risky = names.any(|name| name.starts_with("maxmemory") || name == REDIS_VERSION);
-    let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
-    if !is_risky || !is_terminal || args.force || args.dry_run {
-        return Ok(());
-    }
-    let trial = ChangeInstance { dry_run: true, ..request.clone() };
-    // The real request reports errors. An older config server knows no dry run.
-    let tried = client.change_instance(&args.name, &trial).await;
-    let effects = tried.map(|instance| instance.effects).unwrap_or_default();
-    if effects.is_empty() {
-        return Ok(());
-    }
-    match crate::terminal::is_confirmed(&effects.join("\n"))? {
-        true => Ok(()),
-        false => {
-            bail!(Trouble::new("nothing was changed", "--force goes on without this question"))
-        }
-    }
 }
 
 fn request(args: &args::Set) -> ChangeInstance {

@@ -16,5 +16,5 @@ pub mod model;
 mod plan;
 mod seen;
 
-pub use plan::first_lacking;
+pub use plan::{first_lacking, lacking};
 pub(crate) use plan::{status, step};

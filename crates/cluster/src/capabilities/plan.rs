@@ -3,9 +3,10 @@
 use std::fmt::Arguments;
 
 use api::{Capabilities, Capability, CapabilityStatus, MissingCapabilities, ProcessKind};
+use protocol::parameters::{MODULE_SWITCHES, REDIS_VERSION};
 
 use crate::observed::Observed;
-use crate::state::{Command, State};
+use crate::state::{Command, Instance, State};
 
 /// The commands that commit the common set, if the set has changed.
 pub(crate) fn step(desired: &State, observed: &Observed) -> Vec<Command> {
@@ -31,12 +32,26 @@ pub(crate) fn step(desired: &State, observed: &Observed) -> Vec<Command> {
 
 fn changed_set(desired: &State, observed: &Observed) -> Option<Capabilities> {
     // While 0.2.0 can still read the whole log, this command is not committed: it would prevent a rollback.
-    if desired.capabilities.used.is_empty() || observed.server_capabilities.is_empty() {
+    let is_readable =
+        desired.capabilities.used.is_empty() && !desired.instances.values().any(waits_for_switches);
+    if is_readable || observed.server_capabilities.is_empty() {
         return None;
     }
     let common = status(desired, observed).common;
     let is_due = common != desired.capabilities.common && common.has(Capability::CommonSet);
     is_due.then_some(common)
+}
+
+/// Whether 0.4.0 has created the instance. Its switches follow the committed set, and 0.2.0 cannot run its nodes anyway.
+fn waits_for_switches(instance: &Instance) -> bool {
+    let is_stored = |name: &str| instance.params.contains_key(name);
+    is_stored(REDIS_VERSION) && !MODULE_SWITCHES.into_iter().all(is_stored)
+}
+
+/// The capabilities that a process has reported to lack.
+pub fn lacking(desired: &State, observed: &Observed) -> Capabilities {
+    let reported = status(desired, observed).missing.into_iter().filter(|it| it.has_reported);
+    reported.fold(Capabilities::NONE, |all, it| all | it.lacks)
 }
 
 /// The name of a process that has reported, and lacks the capability.

@@ -128,7 +128,7 @@ pub fn create(
     request: &CreateGlobal,
     (access, site): (GlobalAccess, String),
 ) -> Result<Global, ApiError> {
-    let CreateGlobal { name, instance, region, keys, advertise } = request;
+    let CreateGlobal { name, instance, region, keys, advertise, .. } = request;
     if !api::is_instance_name(name) {
         return Err(invalid(format!(
             "{name:?} is no name: the rules for names of instances apply"
@@ -403,7 +403,12 @@ impl Region<'_> {
         result.extend(
             demoted.iter().map(|it| format!("; region {it} is read-only once it hears of that")),
         );
-        let plan = PromotePlan { demoted, missing: missing.collect(), operation: None };
+        let plan = PromotePlan {
+            demoted,
+            missing: missing.collect(),
+            operation: None,
+            warnings: Vec::new(),
+        };
         Ok(((Some(new.store(event)), GlobalPhase::Follow { result }), plan))
     }
 }

@@ -289,7 +289,7 @@ pub fn overfull_after_restore(state: &State, observed: &Observed, name: &str) ->
 }
 
 /// How many slots each shard is to have in the end.
-fn parts(state: &State, instance: &Instance) -> BTreeMap<ShardId, usize> {
+pub(super) fn parts(state: &State, instance: &Instance) -> BTreeMap<ShardId, usize> {
     let scaling = state.scalings.get(&instance.name);
     scaling.map_or_else(|| state.slots_held(instance), |scaling| scaling.parts.clone())
 }

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{ChangeUser, Edition, InstanceSettings};
+use api::{Capabilities, ChangeUser, Edition, InstanceSettings};
 use protocol::parameters::{
-    check_change, check_value, is_public, is_secret, known_name, similar_name,
+    PARAMETERS, capability_of, check_change, check_value, find, is_public, is_secret, known_name,
+    similar_name,
 };
 
-use crate::state::{Command, Instance};
+use crate::state::{Command, Instance, State};
 
 /// Longest name or value, bytes.
 const TEXT_BYTES_MAX: usize = 16 << 10;
@@ -28,6 +29,8 @@ pub struct Wanted<'a> {
     pub users: Vec<ChangeUser>,
     /// Who asks, for the history.
     pub by: &'a str,
+    /// The capabilities that some process lacks. A default that needs one of them is not stored.
+    pub lacking: Capabilities,
 }
 
 impl Wanted<'_> {
@@ -61,7 +64,7 @@ pub fn change(instance: &Instance, wanted: &Wanted<'_>) -> Result<Option<Command
         is_renewal: false,
     };
     for name in &wanted.unset {
-        plan.unset(name)?;
+        plan.unset(name, wanted.lacking)?;
     }
     for (name, value) in &wanted.set {
         if wanted.unset.contains(name) {
@@ -97,10 +100,14 @@ pub fn change(instance: &Instance, wanted: &Wanted<'_>) -> Result<Option<Command
 }
 
 /// What everybody may see. The specification is for the caller to add.
-pub fn shown(instance: &Instance) -> InstanceSettings {
-    let params = instance.params.iter().map(|(name, value)| {
+/// The parameters include those in which an older instance differs from the defaults without storing them.
+pub fn shown(state: &State, instance: &Instance) -> InstanceSettings {
+    let in_force = state.params_of_nodes(instance);
+    let former = PARAMETERS.iter().filter(|row| !in_force.contains_key(row.name));
+    let former = former.filter_map(|row| Some((row.name.to_owned(), row.former?.to_owned())));
+    let params = former.chain(instance.params.iter().map(|(name, value)| {
         (name.clone(), if is_public(name) { value.clone() } else { HIDDEN.to_owned() })
-    });
+    }));
     let users = instance.settings.users.iter().map(|(name, rules)| {
         let words = rules.split(' ').map(|word| if word.starts_with('#') { "#..." } else { word });
         (name.clone(), words.collect::<Vec<_>>().join(" "))
@@ -130,7 +137,13 @@ impl Plan<'_> {
         check_length(name, value)?;
         let known = checked_name(name)?;
         let failed = |why| format!("{known}: {why}");
+        let former = find(known.as_bytes()).and_then(|row| row.former);
         let before = self.take(known);
+        // For a roll-back to a release that does not know the parameter.
+        if value.is_empty() && former.is_some() {
+            self.what.extend(before.map(|before| format!("{known} is not stored (was {before})")));
+            return Ok(());
+        }
         let value = check_value(known, value, before.as_deref()).map_err(failed)?;
         if before.as_ref() != Some(&value) {
             self.check_change(known, Some(&value)).map_err(failed)?;
@@ -144,7 +157,7 @@ impl Plan<'_> {
                 false if value.is_empty() => "\"\"".to_owned(),
                 false => value.to_owned(),
             };
-            let before = before.map_or("the default".to_owned(), |before| shown(&before));
+            let before = before.as_deref().or(former).map_or("the default".to_owned(), shown);
             self.what.push(format!("{known} {} (was {before})", shown(&value)));
         }
         self.follow_password(known, &value)?;
@@ -152,7 +165,7 @@ impl Plan<'_> {
         Ok(())
     }
 
-    fn unset(&mut self, name: &str) -> Result<(), String> {
+    fn unset(&mut self, name: &str, lacking: Capabilities) -> Result<(), String> {
         let known = match known_name(name) {
             Some(known) => {
                 self.check_change(known, None).map_err(|why| format!("{known}: {why}"))?;
@@ -162,6 +175,12 @@ impl Plan<'_> {
             None if self.params.contains_key(name) => name,
             None => return Err(unknown(name)),
         };
+        // Without the parameter, the instance would have the value of older releases.
+        if let Some(row) = find(known.as_bytes()).filter(|row| row.former.is_some())
+            && capability_of(known, row.default).is_none_or(|it| !lacking.has(it))
+        {
+            return self.set(known, row.default);
+        }
         // A restored instance has only the hash of `requirepass`, in the rules of the default user.
         let has_hash = |rules: &String| rules.split(' ').any(|rule| rule.starts_with('#'));
         let is_hashed =

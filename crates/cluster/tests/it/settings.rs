@@ -1,9 +1,10 @@
 //! Changes of parameters and users: what becomes of them, and when they are refused.
 
-use api::{ChangeUser, Edition};
+use api::{Capabilities, Capability, ChangeUser, Edition};
 use base::UnixMs;
 use cluster::instances::settings::{Wanted, change, first_params, shown};
 use cluster::state::{Command, Proposal, Rejected, State};
+use protocol::parameters::{MODULE_SWITCHES, Values};
 
 use crate::state::{apply, create, world};
 
@@ -44,6 +45,10 @@ fn the_table() {
         (&["timeout=1", "timeout=2 requirepass=s"], Ok("2: requirepass=s, timeout=2")),
         (&["timeout=1", "-Timeout"], Ok("2: ")),
         (&["-timeout"], Ok("0: ")),
+        // Without these parameters, an instance has the values of older releases.
+        (&["proxy-order=full", "-proxy-order"], Ok("2: proxy-order=data-first")),
+        (&["-enable-json", "-enable-json"], Ok("1: enable-json=yes")),
+        (&["redis-version=8.0", "redis-version="], Ok("2: ")),
         // Files are read again.
         (&["tls-cert-file=f", "tls-cert-file=f"], Ok("2: tls-cert-file=f")),
         (
@@ -126,7 +131,7 @@ fn of_two_changes_at_a_time_none_is_lost() {
 fn secrets_are_in_no_history_and_no_event() {
     let mut state = world();
     after(&mut state, &["requirepass=s3cret timeout=7", "alice:>s3cret"]).expect("changed");
-    let shown = shown(&state.instances["cache"]);
+    let shown = shown(&state, &state.instances["cache"]);
     let text = format!("{shown:?} {:?}", state.events);
     assert!(text.contains("timeout 7 (was the default)") && !text.contains("s3cret"), "{text}");
     assert!(shown.users["alice"].contains(" #... "), "{text}");
@@ -167,4 +172,29 @@ fn users_are_limited_by_their_total_size_only() {
     let huge = format!("user-1:{}", "~".repeat(15 << 20));
     let refused = after(&mut state, &[&huge]).map(drop).expect_err("too much");
     assert!(refused.contains("16 MiB"), "{refused}");
+}
+
+#[test]
+fn a_default_that_a_process_lacks_is_not_stored() {
+    let mut state = world();
+    after(&mut state, &["proxy-order=full"]).unwrap();
+    let wanted = Wanted { lacking: Capability::DataFirstOrder.into(), ..wanted("-proxy-order") };
+    let command = change(&state.instances["cache"], &wanted).unwrap().unwrap();
+    apply(&mut state, command).unwrap();
+    assert!(state.instances["cache"].params.is_empty());
+    assert_eq!(shown(&state, &state.instances["cache"]).params["proxy-order"], "wakeups");
+}
+
+#[test]
+fn the_switches_of_an_older_instance_follow_the_committed_capabilities() {
+    let mut state = world();
+    after(&mut state, &["enable-bloom=no"]).unwrap();
+    let switches = |state: &State| {
+        let values = Values::with(&state.params_of_nodes(&state.instances["cache"])).0;
+        MODULE_SWITCHES.map(|name| values.is_on(name))
+    };
+    assert_eq!(switches(&state), [false; 3]);
+    let common = Capabilities::ALL - Capability::Search;
+    apply(&mut state, Command::SetCapabilities { common }).unwrap();
+    assert_eq!(switches(&state), [false, true, false]);
 }

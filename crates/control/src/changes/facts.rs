@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::time::Duration;
 
 use api::{ApiError, ErrorCode};
-use base::{ShardId, Tick};
+use base::{ShardId, Tick, clock};
 use cluster::observed::Observed;
 use cluster::placement::ports;
 use cluster::state::State;
@@ -14,9 +14,27 @@ use crate::controller::Controller;
 
 /// How long a request waits for the reports of masters. A client turns to another config server after 4 s.
 const MASTERS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long live nodes may take to send their top keys. Their hosts get the question within 0.1 s.
+const TOP_KEYS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most keys in a list of top keys.
+pub(crate) const TOP_KEYS_MAX: usize = 100;
 
 pub(crate) fn no_instance(name: &str) -> ApiError {
     ApiError::new(ErrorCode::NotFound, format!("there is no instance {name:?}"))
+}
+
+/// Asks all nodes of the instance for their top keys, and waits for the live nodes. Returns the number of the question.
+pub(crate) async fn ask_for_top_keys(controller: &Controller, name: &str) -> Result<u64, ApiError> {
+    let number = controller.with(|state, observed, now| {
+        state.instances.get(name).ok_or_else(|| no_instance(name))?;
+        Ok::<u64, ApiError>(observed.top_keys.ask(name, now, clock::unix_ms()))
+    })??;
+    let answered = controller.wait(TOP_KEYS_TIMEOUT, |state, observed, now| {
+        let mut silent = observed.top_keys.silent(state, name, number).into_iter();
+        !silent.any(|node| observed.live_state(state, node, now).is_some())
+    });
+    answered.await?;
+    Ok(number)
 }
 
 /// Waits briefly until each master of the instance has a fresh report. Returns a shard that still has no such master.

@@ -13,6 +13,7 @@ use cluster::state::{Command, Shard, State};
 
 use super::runner::begin_with;
 use crate::changes::commit::not_proposed;
+use crate::changes::consequences::Check;
 use crate::changes::facts::{hash_seed, no_instance, taken_ports};
 use crate::changes::fit;
 use crate::consensus::ProposeError;
@@ -27,8 +28,11 @@ pub(crate) async fn order(
     browser: Option<&Arc<Browser>>,
 ) -> Result<ScalePlan, ApiError> {
     let plan = plan(controller, name, request)?;
-    let warnings =
+    let mut warnings =
         fit::judge(fit::check(controller, name, &plan.commands, browser).await?, request.force)?;
+    if let Some(browser) = browser {
+        warnings.extend(Check { controller, browser, name }.of_commands(&plan.commands).await?);
+    }
     let moves = controller.with(|state, observed, _| {
         Some(moves(state, observed, state.instances.get(name)?, request.shards?))
     })?;

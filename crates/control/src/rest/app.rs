@@ -11,6 +11,7 @@ use browser::Browser;
 use tokio::sync::{Mutex, watch};
 
 use super::table::Routes;
+use crate::changes::consequences::Check;
 use crate::controller::Controller;
 use crate::metrics::Metrics;
 use crate::options::Options;
@@ -67,6 +68,11 @@ pub(super) struct App {
 }
 
 impl App {
+    /// The check of consequences for an instance.
+    pub(super) fn check<'a>(&'a self, name: &'a str) -> Check<'a> {
+        Check { controller: &self.controller, browser: &self.browser, name }
+    }
+
     /// `ip:port` of all config servers.
     pub(super) fn config_servers(&self) -> Vec<String> {
         self.controller.config_servers()

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::{
     ApiError, CLUSTER_HEADER, ChangeGlobal, CreateGlobal, ErrorCode, GlobalConflict, GlobalHealth,
-    GlobalInvite, GlobalStatus, GlobalToken, HealthConditions, JoinGlobal, LeaveGlobal,
-    NoGlobalToken, OperationKind, PromotePlan, PromoteRegion, VerifyGlobal, routes,
+    GlobalInvite, GlobalStatus, GlobalToken, HealthConditions, JobResult, JobStatus, JoinGlobal,
+    LeaveGlobal, NoGlobalToken, OperationKind, PromotePlan, PromoteRegion, VerifyGlobal, routes,
 };
 use auth::Actor;
 use axum::body::Bytes;
@@ -20,6 +20,7 @@ use cluster::global::phase::GlobalPhase;
 use cluster::global::report::Region;
 use cluster::global::roster::Step;
 use cluster::global::{actions, old_keys};
+use cluster::instances::consequences::Sharing;
 use cluster::instances::fit;
 use protocol::global::{GlobalAccess, Origin};
 
@@ -95,15 +96,19 @@ async fn create(
     let mut global = app
         .controller
         .with(|state, seen, _| actions::create((state, seen), &request, random))??;
+    let mut warnings = app.check(&global.instance).of_sharing(Sharing::of(&global)).await?;
+    // The global instance may begin also if its keys cannot be read now.
+    warnings
+        .extend(patterns::warning(&unmatched_patterns(&app, &global).await.unwrap_or_default()));
+    if request.dry_run {
+        return Ok(Json(GlobalInvite { token: String::new(), operation: None, warnings }));
+    }
     global.servers = app.regions.prepare().await?;
     let description = format!("create the global instance {}", global.name);
     let event = format!("instance {} is its first region, {}", global.instance, global.region());
     let action = (Some(global.clone().store(Some(event))), GlobalPhase::Found);
     let what = (OperationKind::GlobalCreate, description, actor.who.as_str());
     let operation = begin(&app.controller, &what, &global, action).await?;
-    // The global instance exists, also if its keys cannot be read now.
-    let unmatched = unmatched_patterns(&app, &global).await.unwrap_or_default();
-    let warnings = Vec::from_iter(patterns::warning(&unmatched));
     Ok(Json(GlobalInvite { token: token_of(&global), operation: Some(operation), warnings }))
 }
 
@@ -149,7 +154,9 @@ async fn join(
     until_measured(&app.controller, &request.instance).await?;
     let (answer, offset_ms) = regions::look(&token).await?;
     let mut global = actions::join(global, &request, (answer.clone(), offset_ms))?;
-    global.servers = app.regions.prepare().await?;
+    if !request.dry_run {
+        global.servers = app.regions.prepare().await?;
+    }
     let former = old_keys::former_region(&global, &answer);
     let has_old_keys = former.is_some() && may_have_shared_keys(&app, &global).await?;
     let former = former.filter(|_| has_old_keys);
@@ -158,7 +165,15 @@ async fn join(
         Vec::from_iter(old_keys::decide(&state, &mut global, request.old_keys, former)?);
     warnings.extend(actions::check_databases(&state, &global, &answer, request.force)?);
     warnings.extend(check_room(&app, &global, &answer, request.force)?);
+    warnings.extend(app.check(&global.instance).of_sharing(Sharing::of(&global)).await?);
     let description = format!("join the global instance {}", global.name);
+    if request.dry_run {
+        let result = Some(JobResult::Done(warnings.into()));
+        return Ok((
+            StatusCode::ACCEPTED,
+            Json(JobStatus { id: 0, percent: 100, doing: description, result }),
+        ));
+    }
     let event = format!("instance {} asks to join", global.instance);
     let action = (Some(global.clone().store(Some(event))), GlobalPhase::Join);
     let what = (OperationKind::GlobalJoin, description, actor.who.as_str());
@@ -262,7 +277,14 @@ async fn promote(
     let PromoteRegion { dry_run, keep_writable } = parse_or_default(&body)?;
     let (_, mut plan) =
         with_region(&app.controller, &name, |region| region.promote(keep_writable))?;
-    if !dry_run {
+    let (instance, sharing) = with_region(&app.controller, &name, |region| {
+        Ok((region.global.instance.clone(), Sharing::of(region.global)))
+    })?;
+    // In an emergency, the promotion itself waits for no check.
+    if dry_run {
+        let sharing = Sharing { is_read_only: false, ..sharing };
+        plan.warnings = app.check(&instance).of_sharing(sharing).await?;
+    } else {
         let what = (
             OperationKind::GlobalPromote,
             format!("promote this region of {name}"),

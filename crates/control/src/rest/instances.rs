@@ -21,9 +21,7 @@ use cluster::operations::model::Operation;
 use cluster::state::Command;
 use cluster::status::status;
 use cluster::zones::model::ZoneChange;
-use protocol::parameters::{
-    CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER_AUTO, MODULE_SWITCHES, PARAMETERS, REDIS_VERSION,
-};
+use protocol::parameters::{PARAMETERS, REDIS_VERSION};
 use serde::Deserialize;
 
 use super::app::App;
@@ -96,23 +94,14 @@ pub(super) async fn creation(
         .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
     params.iter().try_for_each(|(name, value)| changing::check_known(app, name, value))?;
     // During an upgrade, a new instance is like the existing instances.
-    let order = protocol::parameters::PROXY_ORDER;
-    if changing::check_known(app, order, "data-first").is_ok() {
-        params.entry(order.into()).or_insert_with(|| "data-first".into());
-    }
-    let default = RedisVersion::DEFAULT.release();
-    if changing::check_known(app, REDIS_VERSION, &default).is_ok() {
-        let version = RedisVersion::parse(params.entry(REDIS_VERSION.into()).or_insert(default));
-        for row in PARAMETERS.iter().filter(|row| row.default_in(version) != row.default) {
-            params.entry(row.name.into()).or_insert_with(|| row.default_in(version).into());
+    for row in PARAMETERS.iter().filter(|row| row.former.is_some()) {
+        if changing::check_known(app, row.name, row.default).is_ok() {
+            params.entry(row.name.into()).or_insert_with(|| row.default.into());
         }
     }
-    let switches =
-        MODULE_SWITCHES.into_iter().chain([KEEP_TOGETHER_AUTO]).map(|name| (name, "yes"));
-    for (name, value) in switches.chain([(CROSS_SLOT_TRANSACTIONS, "atomic")]) {
-        if changing::check_known(app, name, value).is_ok() {
-            params.entry(name.into()).or_insert_with(|| value.into());
-        }
+    let version = params.get(REDIS_VERSION).and_then(|text| RedisVersion::parse(text));
+    for row in PARAMETERS.iter().filter(|row| row.default_in(version) != row.default) {
+        params.entry(row.name.into()).or_insert_with(|| row.default_in(version).into());
     }
     specs::check_params(limits.as_ref(), params.iter().map(|(name, value)| (&**name, value)))?;
     check_vip(app, &request.bind)?;

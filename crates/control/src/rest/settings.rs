@@ -6,14 +6,15 @@ use std::time::Duration;
 use api::{ApiError, Capability, ChangeInstance, ErrorCode, InstanceSettings, ParameterInfo};
 use axum::Json;
 use axum::extract::{Path, State};
-use base::{RedisVersion, patterns};
+use base::patterns;
 use browser::{InstanceClient, RequestKind};
-use cluster::capabilities::first_lacking;
+use cluster::capabilities::{first_lacking, lacking};
+use cluster::instances::consequences;
 use cluster::instances::settings::{self, Wanted};
 use cluster::mastership::vip;
 use cluster::observed::Observed;
 use cluster::state::{Command, Rejected, State as Desired};
-use protocol::parameters::{KEEP_TOGETHER, REDIS_VERSION, capability_of, known_name};
+use protocol::parameters::{KEEP_TOGETHER, capability_of, known_name};
 
 use super::app::App;
 use super::conversion;
@@ -28,8 +29,8 @@ use crate::consensus::ProposeError;
 const ATTEMPTS_MAX: usize = 20;
 /// How long a change waits for nodes that have not applied it yet. Clients, and a CONFIG SET at a node, give up after 10 s.
 pub(super) const FOLLOW_TIMEOUT: Duration = Duration::from_secs(7);
-/// How long the nodes may take to report the commands of their clients, or to search their keys.
-const USAGE_TIMEOUT: Duration = Duration::from_millis(2500);
+/// How long the nodes may take to search their keys.
+const SEARCH_TIMEOUT: Duration = Duration::from_millis(2500);
 /// Like `FOLLOW_TIMEOUT`, for a request that changes nothing. Its client may have waited for a first attempt.
 const REPEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a master may take to open an endpoint.
@@ -52,7 +53,7 @@ pub(super) async fn show(
     let shown = app.controller.with(|state, _, _| {
         let instance = state.instances.get(&name)?;
         let spec = state.limits.get(&name).map(|limits| limits.spec.clone());
-        Some(InstanceSettings { spec, ..settings::shown(instance) })
+        Some(InstanceSettings { spec, ..settings::shown(state, instance) })
     })?;
     Ok(Json(shown.ok_or_else(|| no_instance(&name))?))
 }
@@ -64,6 +65,7 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Option<Comman
         unset: request.unset.clone(),
         users: request.users.clone(),
         by: &request.by,
+        lacking: app.controller.with(|state, observed, _| lacking(state, observed))?,
     };
     if wanted.is_empty() {
         return Ok(None);
@@ -121,25 +123,27 @@ pub(super) async fn check(
     name: &str,
     request: &ChangeInstance,
 ) -> Result<Vec<String>, ApiError> {
-    let is_about_memory = |command: &Command| {
-        let Command::ChangeSettings { params, .. } = command else { return false };
-        params.keys().any(|name| name.starts_with("maxmemory"))
-    };
+    let sets = |command: &Command, is_meant: fn(&str) -> bool| matches!(command, Command::ChangeSettings { params, .. } if params.keys().any(|it| is_meant(it)));
     let planned = plan(app, name, request)?;
-    let differences = check_version(app, name, planned.as_ref()).await?;
     let disabled = check_exclusions(app, name, planned.as_ref())?;
     let unmatched = Vec::from_iter(check_key_groups(app, name, planned.as_ref()).await);
-    let mut commands = Vec::from_iter(planned.filter(is_about_memory));
-    commands.extend(specs::commands(app, name, request)?);
+    let mut commands = specs::commands(app, name, request)?;
     // Another endpoint may be what allows the edition: then the edition is checked after the endpoint has changed.
     let mut names = request.set.keys().chain(&request.unset);
     let has_port = request.port.is_some() || names.any(|name| name.ends_with("port"));
     if request.bind.is_none() && !has_port {
         commands.extend(conversion::plan(app, name, request).await?);
     }
-    let findings = fit::check(&app.controller, name, &commands, Some(&app.browser)).await?;
+    // A check applies its commands to a copy of the state, so other parameters are left out.
+    let with_planned = |is_meant: fn(&str) -> bool| {
+        Vec::from_iter(planned.iter().filter(|it| sets(it, is_meant)).chain(&commands).cloned())
+    };
+    let on_memory = with_planned(|name| name.starts_with("maxmemory"));
+    let findings = fit::check(&app.controller, name, &on_memory, Some(&app.browser)).await?;
     let on_data = fit::judge(findings, request.force || request.spec.is_none())?;
-    Ok([on_data, differences, disabled, unmatched].concat())
+    let on_clients = with_planned(|name| consequences::PARAMETERS.contains(&name));
+    let on_clients = app.check(name).of_commands(&on_clients).await?;
+    Ok([on_data, on_clients, disabled, unmatched].concat())
 }
 
 /// The warning for patterns of `keep-together` that match no key. There is no warning if the keys cannot be read in time.
@@ -150,7 +154,7 @@ async fn check_key_groups(app: &App, name: &str, planned: Option<&Command>) -> O
         let client = InstanceClient::begin(&app.browser, name, RequestKind::Read).await?;
         browser::unmatched_patterns(&client, &patterns::split_all(&[groups])).await
     };
-    patterns::warning(&tokio::time::timeout(USAGE_TIMEOUT, search).await.ok()?.ok()?)
+    patterns::warning(&tokio::time::timeout(SEARCH_TIMEOUT, search).await.ok()?.ok()?)
 }
 
 /// Refuses settings that another feature excludes. Returns a warning for each feature that the settings disable.
@@ -162,35 +166,6 @@ fn check_exclusions(
     let Some(Command::ChangeSettings { params, .. }) = planned else { return Ok(Vec::new()) };
     let checked = app.controller.with(|state, _, _| state.check_settings(name, params))?;
     checked.map_err(|rejected| fit::refusal(&app.controller, rejected))
-}
-
-/// Describes how a change of `redis-version` affects the commands that clients have used.
-async fn check_version(
-    app: &App,
-    name: &str,
-    planned: Option<&Command>,
-) -> Result<Vec<String>, ApiError> {
-    let Some(Command::ChangeSettings { params, .. }) = planned else { return Ok(Vec::new()) };
-    let Some(next) = params.get(REDIS_VERSION) else { return Ok(Vec::new()) };
-    let version = |text: Option<&String>| {
-        text.and_then(|text| RedisVersion::parse(text)).unwrap_or(RedisVersion::BASELINE)
-    };
-    let (from, used) = app.controller.with(|state, observed, _| {
-        let current = state.instances.get(name).and_then(|it| it.params.get(REDIS_VERSION));
-        let proxies =
-            state.proxies_of(name).filter_map(|it| observed.proxies.get(&it.id)?.state.as_ref());
-        (version(current), proxies.flat_map(|proxy| proxy.used_commands.clone()).collect())
-    })?;
-    let asked = async {
-        let client = InstanceClient::begin(&app.browser, name, RequestKind::Read).await?;
-        browser::version_differences(&client, from, version(next.as_ref()), used).await
-    };
-    let why = match tokio::time::timeout(USAGE_TIMEOUT, asked).await {
-        Ok(Ok(differences)) => return Ok(differences),
-        Ok(Err(error)) => error.message,
-        Err(_) => "the nodes do not answer".to_owned(),
-    };
-    Ok(vec![format!("the commands of clients were not checked: {why}")])
 }
 
 /// Commits what is new in parameters and users. The event names the `effects`, which a client of CONFIG SET is not told.

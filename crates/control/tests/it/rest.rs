@@ -325,7 +325,8 @@ async fn no_instance_gets_a_redis_version_while_a_host_lacks_the_parameter() {
     assert_eq!(code(client.create_instance(&versioned).await), ErrorCode::Conflict);
 
     client.create_instance(&instance("cache", 1, 7000)).await.expect("create");
-    assert!(client.instance_settings("cache").await.expect("settings").params.is_empty());
+    let shown = client.instance_settings("cache").await.expect("settings").params;
+    assert_eq!((&*shown["redis-version"], &*shown["enable-json"]), ("auto", "no"));
     let request = ChangeInstance { set: versioned.params, ..ChangeInstance::default() };
     assert_eq!(code(client.change_instance("cache", &request).await), ErrorCode::Conflict);
     world.server.stop().await;

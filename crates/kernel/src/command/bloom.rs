@@ -35,7 +35,7 @@ const TOO_LARGE: ErrorReply = ErrorReply::new(
     "ERR a Bloom filter has at most 256 MiB and 1000 layers. Use several keys, or a higher error rate",
 );
 const NOT_ENABLED: ErrorReply = ErrorReply::new(
-    "ERR this instance takes no Bloom filters yet. Use: pollux instance set NAME --set enable-bloom=yes",
+    "ERR this instance takes no Bloom filters yet. Finish an open upgrade, or use: pollux instance set NAME enable-bloom=yes",
 );
 
 /// Refuses a new filter while a process of the instance might not be able to read that filter.

@@ -50,7 +50,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
 const NO_KEY: ErrorReply =
     ErrorReply::new("ERR could not perform this operation on a key that doesn't exist");
 const NOT_ENABLED: ErrorReply = ErrorReply::new(
-    "ERR this instance takes no JSON documents yet. Use: pollux instance set NAME --set enable-json=yes",
+    "ERR this instance takes no JSON documents yet. Finish an open upgrade, or use: pollux instance set NAME enable-json=yes",
 );
 
 impl From<json::Error> for Stop {

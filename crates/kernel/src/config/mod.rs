@@ -62,7 +62,12 @@ pub enum DirectiveError {
 
 impl Default for Config {
     fn default() -> Config {
-        let values = Values::default();
+        Config::of(Values::default())
+    }
+}
+
+impl Config {
+    pub(crate) fn of(values: Values) -> Config {
         let settings = Settings::read(&values);
         Config {
             values,
@@ -74,9 +79,7 @@ impl Default for Config {
             file: None,
         }
     }
-}
 
-impl Config {
     /// The typed values.
     #[inline]
     pub fn settings(&self) -> &Settings {

@@ -17,7 +17,7 @@ pub use other_versions::is_of_another_version;
 pub use table::{Change, PARAMETERS, Parameter};
 pub use values::Values;
 
-/// The parameters that let an instance store what 0.4.0 cannot read.
+/// The parameters that let an instance store what 0.4.0 cannot read. Unless they are stored, they follow their capabilities.
 pub const MODULE_SWITCHES: [&str; 3] = ["enable-bloom", "enable-json", "enable-search"];
 /// The parameter that sets the version in INFO and HELLO.
 pub const REDIS_VERSION: &str = "redis-version";
@@ -40,7 +40,8 @@ pub fn index_of(name: &[u8]) -> Option<usize> {
     })
 }
 
-fn find(name: &[u8]) -> Option<&'static Parameter> {
+/// The row of a parameter, by name or alias, in any case.
+pub fn find(name: &[u8]) -> Option<&'static Parameter> {
     index_of(name).map(|index| &PARAMETERS[index])
 }
 
@@ -104,6 +105,7 @@ mod tests {
         assert!(PARAMETERS.is_sorted_by(|a, b| a.name < b.name));
         for row in PARAMETERS {
             assert_eq!(row.kind.normalize(row.default, row.default).as_deref(), Ok(row.default));
+            assert!(row.former.is_none_or(|it| row.kind.choices().contains(&it)), "{}", row.name);
             assert_eq!(index_of(row.name.as_bytes()).map(|i| PARAMETERS[i].name), Some(row.name));
         }
     }

@@ -25,6 +25,9 @@ pub struct Parameter {
     pub alias: Option<&'static str>,
     pub kind: Kind,
     pub default: &'static str,
+    /// The value of an instance that does not store the parameter, if that is not the default. Such an instance is older than
+    /// the default, so a new instance stores the default.
+    pub former: Option<&'static str>,
     /// What the parameter does, as Markdown for `docs/settings.md`.
     pub(super) about: &'static str,
     pub change: Change,
@@ -52,6 +55,7 @@ const fn row(name: &'static str, kind: Kind, default: &'static str) -> Parameter
         alias: None,
         kind,
         default,
+        former: None,
         about: "",
         change: Change::Always,
         is_secret: false,
@@ -93,6 +97,11 @@ impl Parameter {
 
     const fn about(mut self, about: &'static str) -> Parameter {
         self.about = about;
+        self
+    }
+
+    const fn formerly(mut self, former: &'static str) -> Parameter {
+        self.former = Some(former);
         self
     }
 
@@ -239,7 +248,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("commandlog-request-larger-than", int(-1, i64::MAX), "1048576").needs(Capability::RedisVersion).about("COMMANDLOG notes requests of at least this many bytes; -1: none"),
     row("crash-log-enabled", BOOL, "yes").about("no effect: a crash is logged in any case"),
     row("crash-memcheck-enabled", BOOL, "yes").about("no effect: memory is not tested"),
-    row("cross-slot-transactions", Kind::Choice(&["no", "yes", "atomic"]), "no").about("Pollux only: whether a proxy takes [transactions with keys in several slots](transactions.md). `atomic`: MULTI, scripts and commands such as RENAME are all or nothing. `yes`: only MULTI, and each shard runs its commands by itself. New instances are set to `atomic`"),
+    row("cross-slot-transactions", Kind::Choice(&["no", "yes", "atomic"]), "atomic").formerly("no").about("Pollux only: whether a proxy takes [transactions with keys in several slots](transactions.md). `atomic`: MULTI, scripts and commands such as RENAME are all or nothing. `yes`: only MULTI, and each shard runs its commands by itself"),
     row("daemonize", BOOL, "no").at_start().about("`pollux server` goes on in the background, unless a supervisor has started it (`supervised`)"),
     row("databases", int(1, base::limits::DATABASES_MAX as i64), "16").at_start().about("number of databases, 1 to 256 (in Redis there is no such bound)"),
     row("dbfilename", Kind::Name { empty: None, path: "dbfilename can't be a path, just a filename" }, "dump.rdb").protected().about("a copy of the newest checkpoint in `dir`, written by SAVE, BGSAVE and `save`, and at the end of `pollux server` if there is a `save` line"),
@@ -248,12 +257,12 @@ pub const PARAMETERS: &[Parameter] = &[
     row("disk-low-bytes", memory(0, SIGNED_MAX), "67108864").about("Pollux only: with less free space on the disk of the log, commands that add data are refused; with less than twice as much, only checkpoints that free space are made ([disk trouble](design/disk.md)); 0: no mark"),
     row("disk-reserve-bytes", memory(0, SIGNED_MAX), "16777216").about("Pollux only: space that is kept for a full disk, so that keys can still be deleted; less while a node has little data; 0: none"),
     row("dynamic-hz", BOOL, "yes").about("no effect: more clients do not make housekeeping more frequent"),
-    row("enable-bloom", BOOL, "no").needs(Capability::Bloom).about("Pollux only: whether an instance takes new [Bloom filters](bloom.md). New instances are set to `yes`, and `pollux server` always takes them"),
+    row("enable-bloom", BOOL, "yes").formerly("no").needs(Capability::Bloom).about("Pollux only: whether an instance takes new [Bloom filters](bloom.md). `pollux server` always takes them"),
     row("enable-debug-command", ACCESS, "no").at_start().about("who may use DEBUG"),
-    row("enable-json", BOOL, "no").needs(Capability::Json).about("Pollux only: whether an instance takes new [JSON documents](json.md). New instances are set to `yes`, and `pollux server` always takes them"),
+    row("enable-json", BOOL, "yes").formerly("no").needs(Capability::Json).about("Pollux only: whether an instance takes new [JSON documents](json.md). `pollux server` always takes them"),
     row("enable-module-command", ACCESS, "no").at_start().about("no effect: there are no modules"),
     row("enable-protected-configs", ACCESS, "no").at_start().about("who may set protected parameters"),
-    row("enable-search", BOOL, "no").needs(Capability::Search).about("Pollux only: whether an instance takes new [search indexes](search.md). New instances are set to `yes`, and `pollux server` always takes them"),
+    row("enable-search", BOOL, "yes").formerly("no").needs(Capability::Search).about("Pollux only: whether an instance takes new [search indexes](search.md). `pollux server` always takes them"),
     row("full-sync-bytes-per-second", memory(0, SIGNED_MAX), "0").about("Pollux only: bytes of snapshots that a master sends to all its replicas together; 0: as fast as possible, 128 MiB while the executor is busy"),
     row("full-sync-load", Kind::Choice(&["beside", "instead"]), "beside").about("Pollux only: `beside`: a replica keeps its data until the master's is complete in memory, unless `maxmemory` does not allow both; `instead`: it removes its data first"),
     row("full-sync-resume-seconds", int(0, 86400), "60").about("Pollux only: how long a master keeps an image, and the log after it, for a replica that was cut off during a full sync"),
@@ -270,7 +279,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("io-threads-do-reads", BOOL, "no").at_start().about("no effect: I/O threads always read, too"),
     row("jemalloc-bg-thread", BOOL, "yes").about("threads give freed memory back to the system some seconds later; with `no` it stays with the process while that allocates little"),
     row("keep-together", Kind::KeyGroups, "").needs(Capability::KeyGroups).about("Pollux only, [cluster edition](transactions.md#keeping-a-queue-in-one-shard): keys that match one of these patterns share a slot. Spaces separate groups, and commas join patterns into one group. A change moves the existing keys"),
-    row("keep-together-auto", BOOL, "no").needs(Capability::AutoGroups).about("Pollux only, [cluster edition](transactions.md#automatic-groups): the keys of a busy queue move into one shard by themselves. `no` spreads them again. New instances are set to `yes`"),
+    row("keep-together-auto", BOOL, "yes").formerly("no").needs(Capability::AutoGroups).about("Pollux only, [cluster edition](transactions.md#automatic-groups): the keys of a busy queue move into one shard by themselves. `no` spreads them again"),
     row("keep-together-found", Kind::KeyGroups, "").needs(Capability::AutoGroups).about("Pollux only: the groups that `keep-together-auto` has formed. In an instance, only the config servers change this value"),
     row("key-load-delay", int(i32::MIN as i64, I32_MAX), "0").hidden().about("microseconds that loading takes longer for each key; for tests of Redis, and shown by its whole name only"),
     row("latency-monitor-threshold", LONG, "0").about("commands that take longer (ms) are events of LATENCY; 0: none"),
@@ -323,7 +332,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("proto-max-bulk-len", memory(1024 * 1024, SIGNED_MAX), "536870912").about("longest argument, and longest string that APPEND and SETRANGE make"),
     row("proxy-cache-bytes", memory(0, SIGNED_MAX), "0").needs(Capability::ProxyCache).about("Pollux only, [cluster edition](cluster.md#cache-for-hot-keys): memory of each proxy for the replies to its most frequent reads, which are never stale; 0: no cache. No effect with `read-replicas yes`"),
     row("proxy-disconnect-on-failure", BOOL, "no").needs(Capability::ProxyOrder).about("Pollux only, [cluster edition](cluster.md#when-something-fails): a proxy closes the connection of a client whose command has failed because a master was lost. `no`: the client gets an error"),
-    row("proxy-order", Kind::Choice(&["shard", "data-first", "wakeups", "full"]), "wakeups").needs(Capability::ProxyOrder).about("Pollux only, [cluster edition](cluster.md#order-of-commands): which commands wait for the earlier commands of their connection at other shards. `wakeups`: pushes, XADD, ZADD, PUBLISH and scripts; `data-first`: the same, but pushes, XADD and ZADD do not wait for each other; `full`: all; `shard`: none. New instances are set to `data-first`"),
+    row("proxy-order", Kind::Choice(&["shard", "data-first", "wakeups", "full"]), "data-first").formerly("wakeups").needs(Capability::ProxyOrder).about("Pollux only, [cluster edition](cluster.md#order-of-commands): which commands wait for the earlier commands of their connection at other shards. `wakeups`: pushes, XADD, ZADD, PUBLISH and scripts; `data-first`: the same, but pushes, XADD and ZADD do not wait for each other; `full`: all; `shard`: none"),
     row("proxy-threads", int(0, 64), "0").about("Pollux only, [cluster edition](cluster.md): threads of each proxy, 64 at most; 0: one for each core up to 4, and with more shards one for each shard, up to half of the cores. A change takes effect at once, for new connections"),
     row("rdb-del-sync-files", BOOL, "no").about("no effect: checkpoints are installed as a whole"),
     row("rdb-key-save-delay", int(i32::MIN as i64, I32_MAX), "0").hidden().about("microseconds that a checkpoint takes longer for each key; for tests of Redis, and shown by its whole name only"),
@@ -333,7 +342,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("read-replicas", BOOL, "no").about("Pollux only, cluster edition: proxies spread reads over the master and the replicas of each shard ([reads from replicas](cluster.md#reads-from-replicas))"),
     row("read-replicas-max-lag", Kind::Time { min_ms: 200, max_ms: 600_000 }, "1000").about("Pollux only: with `read-replicas`, a replica that lags more answers no reads; ms, or with a unit: `500ms`, `2s`"),
     row("read-replicas-weight-master", int(0, 100), "1").about("Pollux only: with `read-replicas`, the share of reads for the master, where each replica has 1; 0: none, as long as a replica answers"),
-    row("redis-version", Kind::Choice(VERSIONS), "auto").needs(Capability::RedisVersion).about("Pollux only: the [version of Redis](compatibility.md#versions) that INFO, HELLO and scripts report. `auto`: 7.4 for `pollux server`, 7.2 for an instance. New instances are set to 7.4"),
+    row("redis-version", Kind::Choice(VERSIONS), "7.4").formerly("auto").needs(Capability::RedisVersion).about("Pollux only: the [version of Redis](compatibility.md#versions) that INFO, HELLO and scripts report. `auto`: 7.4 for `pollux server`, 7.2 for an instance"),
     row("repl-backlog-size", memory(1, SIGNED_MAX), "1048576").about("bytes of the stream kept for replicas of Redis that come back; replicas within an instance are served from the log"),
     row("repl-backlog-ttl", LONG, "3600").about("seconds without a replica of Redis after which the stream ends; 0: never"),
     row("repl-disable-tcp-nodelay", BOOL, "no").about("no effect: small packets are never held back"),

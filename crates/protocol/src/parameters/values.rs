@@ -26,11 +26,16 @@ impl Values {
         self.text(super::KEEP_TOGETHER).parse().expect("the value was checked")
     }
 
-    /// The defaults, overridden by the parameters of an instance. Also returns a message for each parameter that was skipped.
+    /// The values of an instance that stores no parameter. See [`Parameter::former`](super::Parameter::former).
+    pub fn former() -> Values {
+        Values(PARAMETERS.iter().map(|row| row.former.unwrap_or(row.default).to_owned()).collect())
+    }
+
+    /// The values of an instance that stores these parameters. Also returns a message for each parameter that was skipped.
     pub fn with<'a>(
         params: impl IntoIterator<Item = (&'a String, &'a String)>,
     ) -> (Values, Vec<String>) {
-        let (mut values, mut problems) = (Values::default(), Vec::new());
+        let (mut values, mut problems) = (Values::former(), Vec::new());
         for (name, value) in params {
             let Some(index) = index_of(name.as_bytes()) else {
                 problems.push(format!("unknown parameter '{name}'"));

@@ -13,6 +13,7 @@ use serde_json::json;
 pub(super) use text::summary;
 
 use super::connection::{connect, unreachable};
+use super::consequences::{self, Agreed};
 use super::watch;
 use crate::args::global::{
     Channels, Common, Create, GlobalCommand, Health, Join, Leave, Promote, Remove, Set, Verify,
@@ -89,6 +90,12 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    fn print_dry_run(&self, warnings: &[String]) {
+        Agreed::default().warn(warnings);
+        let text = "the change is possible; nothing was changed";
+        self.print(&json!({"warnings": warnings}), |_| text.to_owned());
+    }
+
     /// Waits for an operation whose result is a text, and prints the text.
     async fn finish(&self, asked: Result<JobStatus, ClientError>) -> Result<()> {
         let job = self.answer(asked)?;
@@ -100,7 +107,7 @@ impl<'a> Cluster<'a> {
 }
 
 async fn create(args: Create) -> Result<()> {
-    let Create { global, part, keys } = args;
+    let Create { global, part, keys, dry_run, yes } = args;
     let cluster = Cluster::of(&global.common)?;
     let request = CreateGlobal {
         name: global.name.clone(),
@@ -108,12 +115,20 @@ async fn create(args: Create) -> Result<()> {
         region: part.region,
         keys,
         advertise: part.advertise,
+        dry_run: false,
     };
+    let trial = CreateGlobal { dry_run: true, ..request.clone() };
+    let tried =
+        async { cluster.answer(cluster.client.create_global(&trial).await).map(|it| it.warnings) };
+    if dry_run {
+        return tried.await.map(|warnings| cluster.print_dry_run(&warnings));
+    }
+    let agreed = consequences::ask(yes, tried).await?;
     let invite = cluster.answer(cluster.client.create_global(&request).await)?;
     if let Some(id) = invite.operation {
         say(watch::result_of::<String>(&cluster.client, id, false).await?);
     }
-    invite.warnings.iter().for_each(|warning| say(format_args!("warning: {warning}")));
+    agreed.warn(&invite.warnings);
     cluster.print(&invite, |GlobalInvite { token, .. }| {
         format!(
             "The token opens all shared data: keep it like a password. In each other region, run\n  \
@@ -130,12 +145,22 @@ async fn join(args: Join) -> Result<()> {
         instance: args.part.instance,
         region: args.part.region,
         read_only: args.read_only,
-        accept_data_loss: args.accept_data_loss,
+        accept_data_loss: args.accept_data_loss || args.yes && args.read_only,
         old_keys: args.old_keys,
         force: args.force,
         advertise: args.part.advertise,
         bytes_per_second: args.bytes_per_second.unwrap_or(0),
+        dry_run: false,
     };
+    let tried = async {
+        let asked =
+            cluster.client.join_global(&JoinGlobal { dry_run: true, ..request.clone() }).await;
+        watch::result::<Vec<String>>(&cluster.client, &args.common.at.dir, asked, true).await
+    };
+    if args.dry_run {
+        return tried.await.map(|warnings| cluster.print_dry_run(&warnings));
+    }
+    consequences::ask(args.yes || args.force, tried).await?;
     cluster.finish(cluster.client.join_global(&request).await).await
 }
 
@@ -183,11 +208,15 @@ async fn promote(args: &Promote) -> Result<()> {
     };
     let mut plan = ask(true).await?;
     say(text::promotion(&plan));
+    let is_heard = plan.missing.iter().all(|missing| missing.is_heard);
+    // One question is enough: without an answer of a writable region, the question below is asked.
+    let warnings = std::future::ready(anyhow::Ok(plan.warnings.clone()));
+    consequences::ask(args.yes || args.dry_run || !is_heard, warnings).await?.warn(&plan.warnings);
     let mut result = "nothing was changed".to_owned();
     if !args.dry_run {
         let warning =
             "Clients of this region will not see the missing writes until that region returns.";
-        confirm(args.yes || plan.missing.iter().all(|missing| missing.is_heard), warning)?;
+        confirm(args.yes || is_heard, warning)?;
         plan = ask(false).await?;
         let id = plan.operation.context("the config server has started no operation")?;
         result = watch::result_of(&cluster.client, id, false).await?;

@@ -7,6 +7,7 @@ mod backup;
 mod clients;
 mod cluster;
 mod config_servers;
+mod consequences;
 mod damage;
 mod disk;
 mod drills;

@@ -79,6 +79,8 @@ fn the_version_of_redis_changes_while_clients_stay() {
             ],
         );
         site.run_line("instance set default --unset redis-version");
+        shows(&mut client, "7.4.0");
+        site.run_line("instance set default redis-version=");
         shows(&mut client, "7.2.0");
     }
 }

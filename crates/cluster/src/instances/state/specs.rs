@@ -14,7 +14,9 @@ use std::collections::BTreeMap;
 use api::{Edition, EventKind, Spec};
 use base::number::parse_memory;
 use base::{Slot, UnixMs};
-use protocol::parameters::{CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER, KEEP_TOGETHER_FOUND};
+use protocol::parameters::{
+    CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER, KEEP_TOGETHER_FOUND, MODULE_SWITCHES, capability_of,
+};
 
 use crate::instances::model::{Limits, SpecChange};
 use crate::state::{Command, Instance, Rejected, State};
@@ -68,6 +70,11 @@ impl State {
     /// Parameters of redis.conf as the nodes of the instance go by them.
     pub fn params_of_nodes(&self, instance: &Instance) -> BTreeMap<String, String> {
         let mut params = self.params_in_force(instance);
+        for name in MODULE_SWITCHES {
+            if capability_of(name, "yes").is_some_and(|it| self.capabilities.common.has(it)) {
+                params.entry(name.to_owned()).or_insert_with(|| "yes".to_owned());
+            }
+        }
         if let Some(Limits { spec, shard_memory }) = self.limits.get(&instance.name) {
             let shards = instance.shards.len().max(1) as u64;
             bound(&mut params, MEMORY, *shard_memory);

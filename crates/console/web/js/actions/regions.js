@@ -1,11 +1,13 @@
 // The dialogs that create, join and change a global instance.
 import * as regions from "../api/regions.js";
 import * as format from "../core/format.js";
-import { h } from "../core/view.js";
+import { h, part } from "../core/view.js";
 import { copyable, note } from "../parts/basics.js";
 import { openDialog } from "../parts/dialog.js";
 import { act, ask } from "../parts/form.js";
+import { Preview } from "../parts/preview.js";
 import { runJob } from "../parts/toast.js";
+import { warnings } from "./fit.js";
 
 /** Differing keys that a message names. */
 const KEYS_SHOWN = 5;
@@ -51,15 +53,28 @@ export const create = (instance) =>
       },
     ],
     about: paragraph("The instance goes on serving, and becomes the first region."),
+    below: (values) =>
+      part(Preview, {
+        of: JSON.stringify(creation(instance, values)),
+        load: () => regions.create({ ...creation(instance, values), dry_run: true }),
+        show: (/** @type {Api.GlobalInvite} */ invite) => warnings(invite.warnings),
+      }),
     submit: "Make it global",
-    run: async ({ name, region, keys }) => {
-      const patterns = String(keys)
-        .split("\n")
-        .map((line) => line.trim())
-        .filter(Boolean);
-      showToken(await regions.create({ name: String(name), instance, region: String(region) || null, keys: patterns }));
-    },
+    run: async (values) => showToken(await regions.create(creation(instance, values))),
   });
+
+/**
+ * @param {string} instance
+ * @param {Record<string, unknown>} values
+ * @returns {Api.CreateGlobal}
+ */
+function creation(instance, { name, region, keys }) {
+  const patterns = String(keys)
+    .split("\n")
+    .map((line) => line.trim())
+    .filter(Boolean);
+  return { name: String(name), instance, region: String(region) || null, keys: patterns };
+}
 
 /** @param {string} instance */
 export const join = (instance) =>
@@ -80,22 +95,33 @@ export const join = (instance) =>
     about: paragraph(
       "Both regions go on serving. Where both have a key, the value of this instance is set aside in a file.",
     ),
+    below: (values) =>
+      values.token
+        ? part(Preview, {
+            of: JSON.stringify(joining(instance, values)),
+            load: () => regions.join({ ...joining(instance, values), dry_run: true }),
+            show: (/** @type {Api.JobStatus} */ { result }) =>
+              warnings(result && "done" in result ? /** @type {string[]} */ (result.done) : []),
+          })
+        : null,
     submit: "Join",
-    run: ({ token, region, read_only, replace, share, force }) => {
-      const mode = { read_only: read_only === true, accept_data_loss: read_only === true && replace === true };
-      return follow(
-        `${instance} joins`,
-        regions.join({
-          token: String(token),
-          instance,
-          region: String(region) || null,
-          force: force === true,
-          old_keys: read_only === true ? null : replace === true ? "replace" : share === true ? "share" : null,
-          ...mode,
-        }),
-      );
-    },
+    run: (values) => follow(`${instance} joins`, regions.join(joining(instance, values))),
   });
+
+/**
+ * @param {string} instance
+ * @param {Record<string, unknown>} values
+ * @returns {Api.JoinGlobal}
+ */
+const joining = (instance, { token, region, read_only, replace, share, force }) => ({
+  token: String(token),
+  instance,
+  region: String(region) || null,
+  force: force === true,
+  old_keys: read_only === true ? null : replace === true ? "replace" : share === true ? "share" : null,
+  read_only: read_only === true,
+  accept_data_loss: read_only === true && replace === true,
+});
 
 /**
  * @param {Api.GlobalStatus} global
@@ -185,7 +211,7 @@ function missingText({ region, is_heard, lag_ops, received_until_ms }) {
 /** @param {Api.GlobalStatus} global */
 export const promote = ({ name, region }) =>
   void act(async () => {
-    const { missing, demoted } = await regions.promote(name, { dry_run: true });
+    const { missing, demoted, warnings: consequences } = await regions.promote(name, { dry_run: true });
     ask(`Make region ${region} writable`, {
       fields: demoted
         ? [
@@ -197,7 +223,7 @@ export const promote = ({ name, region }) =>
             },
           ]
         : [],
-      about: () => missing.map(missingText),
+      about: () => [missing.map(missingText), warnings(consequences)],
       submit: "Promote",
       danger: missing.some((one) => !one.is_heard),
       run: async ({ keep }) => void (await regions.promote(name, { keep_writable: keep === true })),

@@ -71,10 +71,9 @@ export function parameter(name, described, chosen, done) {
     ],
     below: (values) => {
       const about = find(nameOf(values));
-      const isAboutMemory = /^maxmemory(-policy)?$/i.test(nameOf(values)) && values.value !== "";
       return [
         about ? parameterFacts(about) : null,
-        isAboutMemory ? effectsOf(name, { set: { [nameOf(values)]: String(values.value) } }) : null,
+        about && values.value !== "" ? effectsOf(name, { set: { [nameOf(values)]: String(values.value) } }) : null,
       ];
     },
     submit: "Save",
@@ -104,6 +103,7 @@ export const reset = (name, parameter, done) =>
   ask(`Give ${parameter} its default`, {
     fields: [],
     about: () => h("p", null, `All nodes of ${name} use the default again.`),
+    below: () => effectsOf(name, { unset: [parameter] }),
     submit: "Use the default",
     run: async () => {
       await instances.change(name, { unset: [parameter] });
@@ -307,10 +307,11 @@ export function edition(instance) {
           null,
           isCluster
             ? "Clients connect to the master again. This needs an instance with one shard."
-            : "From then on it can have any number of shards. Applications need no change if cross-slot-transactions is atomic, as in new instances. Otherwise, and in a global instance, keys that are used together need the same {tag}.",
+            : "From then on it can have any number of shards. Applications need no change, unless a warning below says so.",
         ),
         h("p", null, "The address stays. Clients lose their connections once."),
       ),
+    below: () => effectsOf(instance.name, { edition: isCluster ? "standard" : "cluster" }),
     submit: isCluster ? "Change to the standard edition" : "Change to the cluster edition",
     confirm: instance.name,
     run: async ({ proxies }) => {

@@ -117,7 +117,7 @@ function parameters(name, { params }, { described, effective }, again) {
     parameter,
     about: byName.get(parameter),
     value: params[parameter] ?? effective[parameter] ?? byName.get(parameter)?.default ?? "",
-    isSet: parameter in params,
+    isSet: parameter in params && params[parameter] !== byName.get(parameter)?.default,
   }));
   /** @type {import("../parts/table.js").Column<typeof rows[0]>[]} */
   const columns = [

@@ -27,7 +27,7 @@ const ALIAS_EXISTS: ErrorReply = ErrorReply::new("Alias already exists");
 const UNKNOWN_ALIAS: ErrorReply = ErrorReply::new("Alias does not exist");
 
 const NOT_ENABLED: ErrorReply = ErrorReply::new(
-    "ERR this instance takes no search indexes yet. Use: pollux instance set NAME --set enable-search=yes",
+    "ERR this instance takes no search indexes yet. Finish an open upgrade, or use: pollux instance set NAME enable-search=yes",
 );
 const RESERVED: ErrorReply = ErrorReply::new(
     "ERR a migration copies keys to this instance. Drop the index without DD, or after the migration",

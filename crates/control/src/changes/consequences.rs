@@ -1,0 +1,103 @@
+//! Gathers the workload of an instance, and names what a change costs: see [`cluster::instances::consequences`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::ApiError;
+use browser::{Browser, InstanceClient, RequestKind};
+use cluster::instances::consequences::{self, Needs, Shape, Sharing, Workload};
+use cluster::instances::fit;
+use cluster::state::Command;
+
+use super::facts::{TOP_KEYS_MAX, ask_for_top_keys, no_instance};
+use crate::controller::Controller;
+
+/// How long the nodes may take to report their commands and clients, and then to search their keys.
+const ACTIVITY_TIMEOUT: Duration = Duration::from_millis(2500);
+const KEYS_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The check of one instance.
+#[derive(Clone, Copy)]
+pub(crate) struct Check<'a> {
+    pub(crate) controller: &'a Controller,
+    pub(crate) browser: &'a Arc<Browser>,
+    pub(crate) name: &'a str,
+}
+
+impl Check<'_> {
+    /// The consequences of these commands. The commit reports why the state rejects a command.
+    pub(crate) async fn of_commands(self, commands: &[Command]) -> Result<Vec<String>, ApiError> {
+        if commands.is_empty() {
+            return Ok(Vec::new());
+        }
+        let after = fit::after(&self.controller.consensus.state(), commands).ok();
+        match after.and_then(|state| Shape::of(&state, self.name)) {
+            Some(after) => self.of_shapes(&self.shape()?, &after).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// The consequences of sharing keys with other regions in this way.
+    pub(crate) async fn of_sharing(self, sharing: Sharing) -> Result<Vec<String>, ApiError> {
+        let before = self.shape()?;
+        self.of_shapes(&before, &Shape { sharing: Some(sharing), ..before.clone() }).await
+    }
+
+    fn shape(self) -> Result<Shape, ApiError> {
+        Shape::of(&self.controller.consensus.state(), self.name)
+            .ok_or_else(|| no_instance(self.name))
+    }
+
+    async fn of_shapes(self, before: &Shape, after: &Shape) -> Result<Vec<String>, ApiError> {
+        let (needs, mut workload) = (consequences::needs(before, after), Workload::default());
+        if needs == Needs::Nothing {
+            return Ok(Vec::new());
+        }
+        let why = within(ACTIVITY_TIMEOUT, self.add_activity(&mut workload)).await;
+        let is_answered = why.is_none();
+        workload
+            .unchecked
+            .extend(why.map(|why| format!("the commands of clients were not checked: {why}")));
+        if let Some(sharing) =
+            after.sharing.as_ref().filter(|_| needs == Needs::KeysToo && is_answered)
+        {
+            let why = within(KEYS_TIMEOUT, self.add_keys(sharing, &mut workload)).await;
+            workload.unchecked.extend(why.map(|why| format!("the keys were not checked: {why}")));
+        }
+        Ok(consequences::check(before, after, &workload))
+    }
+
+    async fn add_activity(self, workload: &mut Workload) -> Result<(), ApiError> {
+        self.controller.with(|state, observed, _| {
+            let reports = state
+                .proxies_of(self.name)
+                .filter_map(|it| observed.proxies.get(&it.id)?.state.as_ref());
+            workload
+                .calls
+                .extend(reports.flat_map(|it| &it.used_commands).map(|name| (name.clone(), 0)));
+        })?;
+        let client = InstanceClient::begin(self.browser, self.name, RequestKind::Read).await?;
+        browser::add_activity(&client, workload).await
+    }
+
+    async fn add_keys(self, sharing: &Sharing, workload: &mut Workload) -> Result<(), ApiError> {
+        let client = InstanceClient::begin(self.browser, self.name, RequestKind::Read).await?;
+        browser::add_filters(&client, &sharing.patterns, workload).await?;
+        let number = ask_for_top_keys(self.controller, self.name).await?;
+        workload.large = self.controller.with(|state, observed, _| {
+            observed.top_keys.big(state, self.name, number, TOP_KEYS_MAX).by_memory
+        })?;
+        Ok(())
+    }
+}
+
+/// Why the question has no answer in time.
+async fn within(
+    limit: Duration,
+    asked: impl Future<Output = Result<(), ApiError>>,
+) -> Option<String> {
+    match tokio::time::timeout(limit, asked).await {
+        Ok(answer) => answer.err().map(|error| error.message),
+        Err(_) => Some("the nodes do not answer".to_owned()),
+    }
+}
