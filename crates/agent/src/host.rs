@@ -396,7 +396,7 @@ impl Keepers {
             is_idle.then_some(self.heard),
         );
         if let Some(orders) = &self.orders {
-            self.transfers.instruct(&self.host, orders);
+            self.transfers.instruct(&self.host, orders, &self.access);
         }
         let masters = self.ordered().filter_map(|order| {
             let report = self.keepers.get(&order.node)?.report.borrow();

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    HostOrders, JobOrder, JobResult, JobState, JobWork, LogNeed, NodeAccess, NodeArchive,
-    NodeOrder, Seed, SeedProgress, TransferReport, WorkerOrders,
+    AccessRules, HostOrders, JobOrder, JobResult, JobState, JobWork, LogNeed, NodeAccess,
+    NodeArchive, NodeOrder, Seed, SeedProgress, TransferReport, WorkerOrders,
 };
 use base::ShardId;
 use serde::Serialize;
@@ -28,6 +28,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::access::Rules;
 use crate::keeper::Host;
 use crate::process::last_words;
 use crate::task::{OwnTask, tell};
@@ -60,6 +61,8 @@ pub(crate) struct Transfers {
     needs: watch::Receiver<Needs>,
     /// and those that other hosts write.
     elsewhere: Needs,
+    /// The last orders without long allow-lists, and the versions of those lists. The lists are copied only after a change.
+    given: Option<(WorkerOrders, BTreeMap<String, u64>)>,
     _task: OwnTask,
 }
 
@@ -78,11 +81,11 @@ impl Transfers {
         let (needing, needs) = watch::channel(Needs::new());
         let owner = Owner { host, wanted, needing, is_new: true };
         let task = OwnTask::spawn(owner.run());
-        Transfers { orders, needs, elsewhere: Needs::new(), _task: task }
+        Transfers { orders, needs, elsewhere: Needs::new(), given: None, _task: task }
     }
 
-    /// Passes on what is ordered.
-    pub(crate) fn instruct(&mut self, host: &Host, orders: &HostOrders) {
+    /// Passes on what is ordered. A description in the orders lacks a long allow-list, which `rules` has.
+    pub(crate) fn instruct(&mut self, host: &Host, orders: &HostOrders, rules: &Rules) {
         self.elsewhere.clone_from(&orders.archived);
         let archive = |order: &NodeOrder| {
             let NodeOrder { node, shard, .. } = *order;
@@ -93,13 +96,25 @@ impl Transfers {
             secret: host.secret.clone(),
             credentials: host.credentials("agent").map(PathBuf::from),
         };
-        let orders = WorkerOrders {
+        let mut work = WorkerOrders {
             cluster: host.cluster,
             archives: orders.nodes.iter().filter_map(archive).collect(),
             jobs: orders.jobs.clone(),
             access,
         };
-        tell(&self.orders, orders);
+        let given = Some((work.clone(), rules.versions()));
+        if self.given == given {
+            return;
+        }
+        self.given = given;
+        for NodeArchive { order, .. } in
+            work.archives.iter_mut().filter(|it| it.order.instance.access.is_none())
+        {
+            let rules = rules.of(Some(orders), &order.instance.name);
+            order.instance.access =
+                rules.map(|rules| AccessRules { version: 0, ..AccessRules::clone(&rules) });
+        }
+        tell(&self.orders, work);
     }
 
     /// What a node is to keep of its log. Of the nodes of a shard one is archived, and any other may be next.
@@ -407,11 +422,12 @@ mod tests {
             },
         });
         let (archived, other) = (order(&archive), order(&json!(null)));
+        let rules = Rules::open(dir.path());
         let mut need = |nodes: &[&NodeOrder], archived: serde_json::Value| {
             let orders = json!({
                 "revision": 1, "cluster": CLUSTER, "secret": "", "nodes": nodes, "archived": archived,
             });
-            transfers.instruct(&host, &serde_json::from_value(orders).unwrap());
+            transfers.instruct(&host, &serde_json::from_value(orders).unwrap(), &rules);
             transfers.need(&other)
         };
         assert_eq!(need(&[&other], json!({})), LogNeed::Nothing);
@@ -419,6 +435,18 @@ mod tests {
         assert_eq!(need(&[&other], elsewhere.clone()), LogNeed::After(7));
         let unknown = need(&[&other, &archived], elsewhere);
         assert_eq!(unknown, LogNeed::Unknown, "the worker has said nothing");
+
+        // The description has no list, so the worker gets that of the agent.
+        let mut rules = rules;
+        for (version, network) in [(3, "10.0.0.0/8"), (4, "10.1.0.0/16")] {
+            let access = json!({"shop": {"version": version, "networks": [network], "limits": {}}});
+            let orders = json!({"revision": 1, "cluster": CLUSTER, "secret": "", "nodes": [archived], "access": access});
+            let mut orders = serde_json::from_value(orders).unwrap();
+            rules.take(&mut orders);
+            transfers.instruct(&host, &orders, &rules);
+            let described = transfers.orders.borrow().archives[0].order.instance.access.clone();
+            assert_eq!(described.unwrap().networks, [network.parse().unwrap()]);
+        }
     }
 
     #[tokio::test]

@@ -173,7 +173,8 @@ pub struct Description {
     /// `None`: written by 0.2.0.
     #[serde(default)]
     pub policy: Option<BackupPolicy>,
-    /// Who may connect, with the networks of groups. `None`: written by 0.2.0, or the list is too long.
+    /// Who may connect, with the networks of groups. `None`: written by 0.2.0, or by 0.5.0 or older for a long list.
+    /// The orders of a host also lack a long list, which its agent adds.
     #[serde(default)]
     pub access: Option<AccessRules>,
 }

@@ -5,6 +5,9 @@ use api::{AccessRules, BackupPolicy, Description};
 use crate::access::model::InstanceAccess;
 use crate::state::State;
 
+/// No client has this address, so a list with only this entry admits nobody.
+const NOBODY: &str = "0.0.0.0/32";
+
 /// See the module.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Inheritance {
@@ -43,7 +46,7 @@ pub fn inheritance(
     {
         warnings.push(format!("this cluster has no specification {spec}, so {new} has no limits"));
     }
-    let access = access(desired, then, new, &mut warnings);
+    let access = access(desired, (then, is_own), new, &mut warnings);
     Inheritance { policy, access, warnings }
 }
 
@@ -67,9 +70,10 @@ fn known_policy(desired: &State, then: &Description) -> Option<BackupPolicy> {
 }
 
 /// The list of then. An instance that was open then does not open its copy: the list of now counts.
+/// If neither list is known, the copy is closed.
 fn access(
     desired: &State,
-    then: &Description,
+    (then, is_own): (&Description, bool),
     new: &str,
     warnings: &mut Vec<String>,
 ) -> Option<InstanceAccess> {
@@ -78,17 +82,23 @@ fn access(
         true => Some(desired.access.instances.get(name)),
         false => desired.newest_deleted(name, |_| true).map(|(_, gone)| gone.access.as_ref()),
     };
-    let Some(rules) = &then.access else {
-        warnings.extend(now.is_none().then(|| {
-            format!(
-                "the archive does not say who may connect. If {name} had a list of networks, give it again: `pollux access allow {new} NETWORK`"
-            )
-        }));
-        return None;
-    };
     let has_list = now.flatten().is_some_and(|now| !now.is_open());
-    let described = desired.described_access(now.flatten());
-    if described.as_ref() == Some(rules) || has_list && rules.networks.is_empty() {
+    let Some(rules) = &then.access else {
+        // Only 0.2.0 wrote no ID. Later versions left a list out only for its length, so their instance was not open.
+        if is_own && (has_list || now.is_some() && then.id.is_none()) {
+            return None;
+        }
+        warnings.push(format!(
+            "the archive does not say who may connect, so {new} refuses all clients. Name their networks with \
+             `pollux access allow {new} NETWORK`, or admit everybody with `pollux access open {new}`"
+        ));
+        let nobody = NOBODY.parse().expect("the constant is a network");
+        return Some(InstanceAccess { networks: vec![nobody].into(), ..InstanceAccess::default() });
+    };
+    let open = InstanceAccess::default();
+    let own = now.flatten().unwrap_or(&open);
+    let is_same = own.limits == rules.limits && desired.networks_of(own).eq(&rules.networks);
+    if is_same || has_list && rules.networks.is_empty() {
         return None;
     }
     if now.is_some() {

@@ -305,6 +305,27 @@ fn clients_are_switched_over_when_only_the_restored_instance_can_answer() {
 }
 
 #[test]
+fn a_restored_instance_gets_its_whole_allow_list_or_is_closed() {
+    let state = sharded::world();
+    let then = state.description_of(&state.instances["shop"]).expect("a description");
+    let networks = |access, is_own| {
+        let then = api::Description { access, ..then.clone() };
+        let found = cluster::restore::inheritance(&state, &then, ("", is_own), "new");
+        (found.access.map(|it| it.networks.to_vec()), found.warnings.concat())
+    };
+    let long =
+        (0..1200).map(|n| format!("10.0.{}.{}", n / 100, n % 100).parse().expect("an address"));
+    let rules = api::AccessRules { networks: long.collect(), ..Default::default() };
+    assert_eq!(networks(Some(rules.clone()), false).0, Some(rules.networks));
+    // The open instance with the same name says nothing about the list of then.
+    for is_own in [false, true] {
+        let (list, warning) = networks(None, is_own);
+        assert_eq!(list, Some(vec!["0.0.0.0/32".parse().expect("a network")]));
+        assert!(warning.contains("refuses all clients"), "{warning}");
+    }
+}
+
+#[test]
 fn a_restore_in_place_lapses_when_no_leader_attends_to_it() {
     let mut state = sharded::world();
     change(&mut state, restoration("shop.restored", halves(), Some("shop"))).expect("restore");

@@ -87,7 +87,7 @@ pub(super) async fn plan(
         warnings,
     };
     match &request.into {
-        Destination::Keys(_) => return restore_keys::check(runner, restore).await,
+        Destination::Keys(_) => {}
         Destination::InPlace => restore.warnings.extend(overruled(runner)),
         Destination::New { name: new, .. } => {
             // With the ID in the policy, a host refuses another key in the key file.
@@ -101,6 +101,11 @@ pub(super) async fn plan(
             (then.policy, restore.access) = (Some(policy), access);
             restore.warnings.extend(warnings);
         }
+    }
+    // The list may be long, and each step of the operation stores the plan.
+    restore.plan.instance.access = None;
+    if let Destination::Keys(_) = request.into {
+        return restore_keys::check(runner, restore).await;
     }
     let trial = restoration(runner, &restore, &endpoint(runner, &restore)?)?;
     let (new, trial) = (new_name(runner, &restore), BackupChange::Restore(trial).into());

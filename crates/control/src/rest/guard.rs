@@ -192,6 +192,8 @@ fn body_bytes_max(path: &str, is_known: bool) -> usize {
         _ if !is_known => UNKNOWN_BYTES_MAX,
         path if path.starts_with("/v1/raft/") => BODY_BYTES_MAX,
         path if path.contains("/access") => access::BODY_BYTES_MAX,
+        // The plan of a restore has the allow-list.
+        "/v1/hosts/{host}/transfer" => access::BODY_BYTES_MAX,
         _ => REQUEST_BYTES_MAX,
     }
 }

@@ -30,7 +30,7 @@ use crate::state::{Command, Instance, Rejected, Shard, State};
 const UNDO_MS: u64 = 86_400_000;
 /// Replaced timelines of an instance that are remembered.
 pub(crate) const EARLIER_COUNT_MAX: usize = 16;
-/// The longest allow-list that a description holds. Descriptions are part of the orders of each host, ten times a second.
+/// The longest allow-list in the orders of a host, which come ten times a second. The agent adds a longer list to a description.
 const DESCRIBED_NETWORKS_COUNT_MAX: usize = 1_000;
 
 impl State {
@@ -51,7 +51,7 @@ impl State {
         noted.or_else(|| self.timeline_of(instance))
     }
 
-    /// An allow-list as backups hold it. `None`: it is too long.
+    /// An allow-list as the orders describe it. `None`: it is too long.
     pub fn described_access(&self, rules: Option<&InstanceAccess>) -> Option<AccessRules> {
         let Some(rules) = rules else { return Some(AccessRules::default()) };
         let networks = self.networks_of(rules).take(DESCRIBED_NETWORKS_COUNT_MAX + 1);
