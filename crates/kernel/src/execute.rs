@@ -5,6 +5,7 @@
 //! ```
 
 mod locks;
+mod logged;
 mod region_calls;
 mod regroup;
 mod transactions;
@@ -91,6 +92,9 @@ impl ExecutionContext<'_> {
             }
             if self.is_order_of_proxy(token, args) {
                 return self.perform_internal(token, args);
+            }
+            if let Some(after) = self.perform_logged(token, &resolved, args) {
+                return after;
             }
             let error = table::unresolved(&resolved, args).expect("it is not known");
             let spec = if let Resolved::WrongArity { spec } = resolved { Some(spec) } else { None };

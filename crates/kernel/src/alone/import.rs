@@ -31,12 +31,14 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::{OpId, Position};
 use binlog::{Directory, History, RealDisk};
+use catalog::replicated::index_change;
 use catalog::{CommandSpec, Flag, Group, Property};
 use copy::Copying;
 use image::{FileLoader, FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
@@ -61,6 +63,7 @@ const SLICE: Duration = Duration::from_millis(5);
 pub(super) const KEPT: &str = "import.tmp";
 const CHUNK_BYTES: usize = 1 << 20;
 const SIGNATURE_BYTES: u64 = 5;
+const MARK_BYTES: usize = 40;
 /// A line between commands is short (bytes).
 const NOTE_BYTES_MAX: usize = 64 << 10;
 
@@ -120,6 +123,15 @@ pub(super) fn tell_what_is_left(config: &Config, log: &Path) {
 /// Whether a file that begins so is an image, of Redis or of Valkey.
 fn is_image(front: &[u8]) -> bool {
     [b"REDIS".as_slice(), b"VALKE"].contains(&front)
+}
+
+/// The length of a file without the mark that ends a diskless transfer, which some tools save with the image.
+/// No image and no command ends with so many hexadecimal digits.
+fn bytes_before_mark(file: &File) -> io::Result<u64> {
+    let (bytes, mut end) = (file.metadata()?.len(), [0; MARK_BYTES]);
+    let Some(before) = bytes.checked_sub(MARK_BYTES as u64) else { return Ok(bytes) };
+    file.read_exact_at(&mut end, before)?;
+    Ok(if end.iter().all(u8::is_ascii_hexdigit) { before } else { bytes })
 }
 
 fn wrong(path: &Path, why: &dyn std::fmt::Display) -> AloneError {
@@ -247,9 +259,9 @@ fn load_and_copy(
 ) -> Result<bool, AloneError> {
     let io = |error: io::Error| wrong(path, &error);
     let file = File::open(path).map_err(io)?;
-    let bytes = file.metadata().map_err(io)?.len();
+    let bytes = bytes_before_mark(&file).map_err(io)?;
     info!(file = %path.display(), bytes, "importing");
-    let (tee, copying) = Copying::start(file, to).map_err(|error| wrong(to, &error))?;
+    let (tee, copying) = Copying::start(file.take(bytes), to).map_err(|error| wrong(to, &error))?;
     let mut loader = FileLoader::from_reader(Box::new(tee), bytes);
     if load_image(executor, path, &mut loader, is_over)?.is_none() {
         return Ok(false);
@@ -413,6 +425,9 @@ impl CommandReader {
         let mut file = File::open(path).map_err(io)?;
         info!(file = %path.display(), bytes = file.metadata().map_err(io)?.len(), "importing");
         let Some(bytes) = load_front(executor, path, &mut file, is_over)? else { return Ok(false) };
+        if bytes > 0 && bytes == bytes_before_mark(&file).map_err(io)? {
+            return Ok(true);
+        }
         file.seek(SeekFrom::Start(bytes)).map_err(io)?;
         (self.played, self.complete) = (bytes, bytes);
         let (mut input, mut chunk) = (Vec::new(), vec![0; CHUNK_BYTES]);
@@ -569,6 +584,10 @@ fn perform(
 ) -> Result<(), AloneError> {
     let resolved = table::resolve(args);
     if let Some(error) = table::unresolved(&resolved, args) {
+        if index_change(args).is_some() {
+            executor.context().perform(token, resolved, args, None);
+            return Ok(());
+        }
         return Err(wrong(path, &error));
     }
     let Resolved::Known { spec, .. } = resolved else { unreachable!("looked at above") };

@@ -62,7 +62,8 @@ fn refusal(dir: &Path, more: &[(&str, &str)]) -> String {
 #[test]
 fn an_image_is_taken_over_once() {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("dump.rdb"), image()).unwrap();
+    // With the mark that ends a diskless transfer.
+    fs::write(dir.path().join("dump.rdb"), [image(), b"0f".repeat(20)].concat()).unwrap();
     with_node(dir.path(), |_, client| {
         assert_eq!(ask(client, "LRANGE list 0 -1"), "*2\r\n$1\r\na\r\n$1\r\nb\r\n");
         assert_eq!(ask(client, "DEL list"), ":1\r\n");
@@ -503,5 +504,31 @@ fn a_command_is_read_once_however_long_it_is() {
     with_node(dir.path(), |_, client| {
         assert_eq!(ask(client, "LLEN long"), ":200000\r\n");
         assert_eq!(ask(client, "EXISTS after"), ":1\r\n");
+    });
+}
+
+/// An index that Pollux cannot have must not keep the documents out.
+#[test]
+fn the_logged_forms_of_search_commands_are_played() {
+    let dir = tempfile::tempdir().unwrap();
+    let lines = [
+        "FT._CREATEIFNX i PREFIX 1 a: SCHEMA t TAG",
+        "FT._CREATEIFNX gone PREFIX 1 b: SCHEMA t TAG",
+        "HSET a:1 t x u y",
+        "HSET b:1 t x",
+        "MULTI",
+        "FT._CREATEIFNX odd FILTER @t>1 SCHEMA t TAG",
+        "_FT._ALTERIFNX i SCHEMA ADD u TAG",
+        "FT.SYNUPDATE i g x y",
+        "FT._ALIASADDIFNX name i",
+        "EXEC",
+        "FT._DROPINDEXIFX gone DD",
+    ];
+    fs::write(dir.path().join("appendonly.aof"), commands(&lines)).unwrap();
+    with_node(dir.path(), |_, client| {
+        assert_eq!(ask(client, "FT.SEARCH name @u:{y} NOCONTENT"), "*2\r\n:1\r\n$3\r\na:1\r\n");
+        assert_eq!(ask(client, "FT._LIST"), "*1\r\n$1\r\ni\r\n");
+        assert_eq!(ask(client, "DBSIZE"), ":1\r\n");
+        assert!(ask(client, "FT._DROPIFX i").starts_with("-ERR unknown command"));
     });
 }

@@ -9,7 +9,7 @@
 //! written a second time.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write as _};
+use std::io::{self, Read, Take, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::thread;
@@ -27,7 +27,7 @@ const FILE_MODE: u32 = 0o600;
 /// Reads a file, and lets what was read be written elsewhere.
 #[derive(Debug)]
 pub(super) struct Tee {
-    file: File,
+    file: Take<File>,
     copy: Sender<Vec<u8>>,
 }
 
@@ -50,13 +50,13 @@ pub(super) struct Copying {
 
 impl Copying {
     /// What is read of `file` through the tee will be in `path`; the file is complete once the tee is dropped.
-    pub(super) fn start(file: File, path: &Path) -> io::Result<(Tee, Copying)> {
+    pub(super) fn start(file: Take<File>, path: &Path) -> io::Result<(Tee, Copying)> {
         let mut options = OpenOptions::new();
         let to = options.write(true).create(true).truncate(true).mode(FILE_MODE).open(path)?;
         Copying::between(file, to)
     }
 
-    fn between(file: File, to: File) -> io::Result<(Tee, Copying)> {
+    fn between(file: Take<File>, to: File) -> io::Result<(Tee, Copying)> {
         let (copy, buffers) = bounded(BUFFERS_MAX);
         let (report, outcome) = bounded(1);
         thread::Builder::new().name("import-copy".to_owned()).spawn(move || {
@@ -106,7 +106,8 @@ mod tests {
         let bytes: Vec<u8> = (0..1_000_000u32).map(|number| number.to_le_bytes()[1]).collect();
         fs::write(&from, &bytes).unwrap();
         fs::write(&to, b"a leftover").unwrap();
-        let (mut tee, copying) = Copying::start(File::open(&from).unwrap(), &to).unwrap();
+        let (mut tee, copying) =
+            Copying::start(File::open(&from).unwrap().take(u64::MAX), &to).unwrap();
         // Another file of that name is not the one that is being read.
         fs::remove_file(&from).unwrap();
         fs::write(&from, b"another").unwrap();
@@ -124,7 +125,7 @@ mod tests {
         let from = directory.path().join("from");
         fs::write(&from, vec![b'x'; 100_000]).unwrap();
         let read_only = || File::open(&from).unwrap();
-        let (mut tee, copying) = Copying::between(read_only(), read_only()).unwrap();
+        let (mut tee, copying) = Copying::between(read_only().take(u64::MAX), read_only()).unwrap();
         let mut sip = [0; 100];
         for _ in 0..1000 {
             assert_eq!(tee.read(&mut sip).unwrap(), 100);

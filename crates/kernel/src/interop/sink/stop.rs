@@ -4,6 +4,7 @@
 //! then begins with an image. It does not ask for one by itself: the next write of that kind would make the master write another.
 
 use catalog::Args;
+use catalog::replicated::index_change;
 use wire::resp::reply::ErrorReply;
 
 use super::{Phase, Sink};
@@ -40,6 +41,17 @@ impl Follower {
         args: &Args<'_>,
         error: &ErrorReply,
     ) {
+        // Indexes are derived from the keys, so the keys stay right without an index.
+        if index_change(args).is_some_and(|change| !change.deletes_documents) {
+            // Redis logs these commands so that they may be repeated.
+            if !error.text().contains("already exists") {
+                let index = args.get(1).filter(|_| !around.env.config.settings().hides_user_data);
+                let (index, why) =
+                    (index.unwrap_or_default().escape_ascii(), loggable(around, error));
+                tracing::warn!(command = name, %index, why, "a change of a search index is left out");
+            }
+            return;
+        }
         let is_known = catalog::find_full(name.as_bytes()).is_some();
         let count = &mut around.env.counters.unexpected_error_replies;
         *count += u64::from(is_known);
