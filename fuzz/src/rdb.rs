@@ -83,7 +83,7 @@ pub(crate) fn run(data: &[u8]) {
     let is_read = read_rdb(file, chunk_bytes, &mut entries);
     let is_cut = cut_rdb(file, chunk_bytes, &mut pieces);
     let mut sifted = Vec::new();
-    let passed = Sieve::default().pass(file, &mut sifted, |_, _, _| {});
+    let passed = Sieve::default().pass(file, &mut sifted, |_| None, |_, _, _| {});
     if passed.is_ok() && is_read == Some(true) {
         let mut kept = Vec::new();
         assert_eq!(read_rdb(&sifted, chunk_bytes, &mut kept), is_read);

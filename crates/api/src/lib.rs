@@ -110,11 +110,12 @@ pub use metrics::{
     LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample, Series, TopKeysAnswer,
 };
 pub use migration::{
-    ADDRESSES_COUNT_MAX, ChangeMigration, CopyOptions, FinishMigration, KeyComparison, KeyList,
-    KeyNote, MigrationFinished, MigrationGoal, MigrationMaster, MigrationOrder, MigrationPlan,
-    MigrationProblem, MigrationProgress, MigrationStage, MigrationStatus, MigrationSwitched,
-    MigrationWork, OldServer, SURVEY_MS_MAX, ServerTls, StartMigration, Survey, SwitchMigration,
-    VerifyMigration,
+    ADDRESSES_COUNT_MAX, CANNOT_HOLD, ChangeMigration, CopyOptions, FinishMigration, KeyComparison,
+    KeyList, KeyNote, LACKS_TYPE, LOGIN_REFUSED, MigrationFinished, MigrationGoal, MigrationLogin,
+    MigrationMaster, MigrationOrder, MigrationPlan, MigrationProblem, MigrationProgress,
+    MigrationStage, MigrationStatus, MigrationSwitched, MigrationWork, OldServer, SURVEY_MS_MAX,
+    ServerTls, SetMigrationLogin, StartMigration, Survey, SwitchMigration, VerifyMigration,
+    is_login_refused,
 };
 pub use operation::{OperationKind, OperationState, OperationStatus};
 pub use people::{

@@ -18,6 +18,11 @@ pub const SURVEY_MS_MAX: u64 = 120_000;
 const EXAMPLES_COUNT_MAX: usize = 100;
 /// The longest name of a file or of a master, and the most that a report shows of a key.
 const NAME_BYTES_MAX: usize = 512;
+/// Begins the error for a user or a password that the old server does not accept.
+pub const LOGIN_REFUSED: &str = "the server refuses the login";
+/// These texts begin the notes about failed keys that `skip_unknown_types` would leave out.
+pub const LACKS_TYPE: &str = "Pollux lacks the type";
+pub const CANNOT_HOLD: &str = "cannot be loaded: it is";
 const THROTTLE_BYTES_MIN: u64 = 10_000;
 
 /// A Redis or compatible server, a group under Sentinel, or a Redis Cluster.
@@ -119,7 +124,7 @@ pub struct CopyOptions {
     pub filter: KeyFilter,
     /// Changes are learnt from keyspace events, not by PSYNC. The check sets this for a server that refuses PSYNC.
     pub events: bool,
-    /// Keys of a type that Pollux lacks are left out and listed.
+    /// Keys that the instance cannot hold are left out and listed.
     pub skip_unknown_types: bool,
     /// The most data that is read in a second while clients can write. 0: no limit.
     pub bytes_per_second: u64,
@@ -179,6 +184,50 @@ pub struct ChangeMigration {
     /// 0: no limit.
     pub bytes_per_second: Option<u64>,
     pub skip_unknown_types: Option<bool>,
+}
+
+/// Whether an error says that the old server will refuse each connection, until a user changes the login.
+pub fn is_login_refused(why: &str) -> bool {
+    why.contains(LOGIN_REFUSED) || why.contains("NOAUTH")
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetMigrationLogin {
+    pub from: MigrationLogin,
+}
+
+/// Another login for the old server of a running migration.
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct MigrationLogin {
+    /// `host:port`. If present, the login is refused unless the migration knows this address.
+    pub address: Option<String>,
+    /// Empty: the default user.
+    pub user: String,
+    pub password: String,
+    /// Absent: the password of the Sentinels stays.
+    pub sentinel_password: Option<String>,
+}
+
+/// Without the passwords.
+impl fmt::Debug for MigrationLogin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MigrationLogin").finish_non_exhaustive()
+    }
+}
+
+impl OldServer {
+    pub fn with_login(&self, login: &MigrationLogin) -> Result<OldServer, String> {
+        let MigrationLogin { address, user, password, sentinel_password } = login.clone();
+        let mut known = self.addresses.iter().chain(&self.sentinels);
+        if address.is_some_and(|address| !known.any(|it| *it == address)) {
+            return Err(format!("only the login can change: the old server is {self}"));
+        }
+        let sentinel_password = sentinel_password.unwrap_or(self.sentinel_password.clone());
+        let server = OldServer { user, password, sentinel_password, ..self.clone() };
+        server.check().map(|()| server)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -312,6 +361,9 @@ pub struct KeyComparison {
     /// The file is on the host of the first shard's master.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_aside: Option<String>,
+    /// How the libraries of functions, search indexes and aliases of both sides differ.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub definitions: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -427,7 +479,20 @@ pub struct Survey {
     /// The sum of the masters' `maxmemory`, bytes. 0: no bound.
     #[serde(default)]
     pub maxmemory: u64,
+    /// The parameters that an instance may take over.
     pub params: BTreeMap<String, String>,
+    /// All parameters that differ from their defaults, by the names of Pollux. The value of a secret is empty.
+    #[serde(default)]
+    pub changed_params: BTreeMap<String, String>,
+    /// The commands of the server's version that it has renamed or disabled.
+    #[serde(default)]
+    pub disabled_commands: Vec<String>,
+    /// By parameter, the warning for an instance that has this parameter off.
+    #[serde(default)]
+    pub gated: BTreeMap<String, String>,
+    /// The libraries, indexes and aliases that only the instance has.
+    #[serde(default)]
+    pub own_definitions: Vec<String>,
     /// The rules of each user. Empty if the server does not list its users.
     pub users: BTreeMap<String, String>,
     pub instance_keys: u64,

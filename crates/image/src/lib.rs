@@ -18,6 +18,7 @@
 //!   ahead of the walk is buffered without a bound except that of the data.
 //! - What is loaded replaces nothing until it was decoded and checked.
 
+pub mod admit;
 pub mod decode;
 pub mod encode;
 mod encoder;

@@ -38,6 +38,7 @@ use base::{Position, UnixMs};
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use store::{Graveyard, Store};
 use wire::effect::Effect;
+use wire::rdb::RdbError;
 use wire::rdb::load::{MODULE_AUX, Misfit};
 
 use super::facts::Facts;
@@ -63,7 +64,7 @@ const EMPTY_KEYS_NAMED: u64 = 10;
 pub enum LoadError {
     #[error("cannot read the snapshot: {0}")]
     Io(#[from] io::Error),
-    #[error("the snapshot is damaged: {0}")]
+    #[error("{}", describe(.0))]
     Format(#[from] Misfit),
     #[error("the snapshot ends in the middle, at byte {offset}")]
     CutOff { offset: u64 },
@@ -83,6 +84,14 @@ pub enum LoadError {
     Grouping(store::ApplyError),
     #[error("the snapshot is of another position ({found:?}) than its name says")]
     OtherPosition { found: Option<Position> },
+}
+
+/// A value that Pollux cannot hold is no damage.
+fn describe(misfit: &Misfit) -> String {
+    match misfit.error {
+        RdbError::Key { .. } => misfit.to_string(),
+        _ => format!("the snapshot is damaged: {misfit}"),
+    }
 }
 
 /// What was loaded.

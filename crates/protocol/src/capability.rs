@@ -110,6 +110,8 @@ capabilities! {
     Search = "search", [Agent, Node, Proxy];
     /// The parameter `enable-bloom`, and Bloom filters in the log and in images.
     Bloom = "bloom", [Agent, Node, Proxy];
+    /// The Raft command that gives a migration another login for its old server.
+    MigrationLogin = "migration-login", [];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -75,6 +75,8 @@ pub struct ClusterNode<'a> {
     pub id: &'a str,
     /// Empty while the node does not know its own address.
     pub host: &'a str,
+    /// The name that the node announces. Empty if it has none.
+    pub hostname: &'a str,
     pub port: u16,
     flags: &'a str,
     /// The ID of a replica's master.
@@ -92,10 +94,11 @@ impl ClusterNode<'_> {
         // The skipped words are two times, the epoch and the state of the link.
         let (&[id, address, flags, master, _, _, _, _], slots) = words.split_first_chunk()?;
         let (host, port) = address.split('@').next()?.rsplit_once(':')?;
+        let hostname = address.split(',').nth(1).unwrap_or_default();
         // A slot in brackets is being moved, and is listed for its owner as well.
         let ranges: Vec<&str> = slots.iter().copied().filter(|it| !it.starts_with('[')).collect();
         let slots = ranges.join(",").parse().unwrap_or_default();
-        Some(ClusterNode { id, host, port: port.parse().ok()?, flags, master, slots })
+        Some(ClusterNode { id, host, hostname, port: port.parse().ok()?, flags, master, slots })
     }
 
     pub fn has_flag(&self, flag: &str) -> bool {
@@ -122,5 +125,6 @@ mod tests {
         let nodes = ClusterNode::parse_all(text);
         let read = nodes.iter().map(|it| (it.host, it.port, it.has_flag("master"), it.slots.len()));
         assert_eq!(Vec::from_iter(read), [("10.0.0.1", 7000, true, 7), ("::1", 7001, false, 0)]);
+        assert_eq!([nodes[0].hostname, nodes[1].hostname], ["", "name"]);
     }
 }

@@ -47,6 +47,7 @@ mod worker;
 
 pub use crate::store::{Store, StoreError};
 pub use archive::{Archiver, Uploads};
+pub use image::admit::{Gates, unfit};
 pub use job::run_job;
 pub use migrate::run_migration;
 pub use outlet::Follower;

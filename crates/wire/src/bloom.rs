@@ -17,6 +17,8 @@ use crate::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 /// The bits of all layers.
 pub const BYTES_MAX: u64 = 256 << 20;
+/// Describes a filter whose header is refused.
+pub const UNFIT: &str = "a Bloom filter above 256 MiB, or of an early version of its module";
 pub(crate) const LAYERS_MAX: u64 = 1000;
 const HASHES_MAX: u32 = 1024;
 /// With 15 digits, as in the headers that Redis writes.

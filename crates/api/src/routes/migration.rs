@@ -1,9 +1,9 @@
 //! Routes for the migration into an instance.
 
-use super::declaration::{Call, DATA_OPERATOR, DATA_VIEWER, OPERATOR, Rule, get, patch, post};
+use super::declaration::{Call, DATA_OPERATOR, DATA_VIEWER, OPERATOR, Rule, get, patch, post, put};
 use crate::{
     ChangeMigration, FinishMigration, JobStatus, MigrationFinished, MigrationPlan, MigrationStatus,
-    PersonRole, StartMigration, SwitchMigration, VerifyMigration,
+    PersonRole, SetMigrationLogin, StartMigration, SwitchMigration, VerifyMigration,
 };
 
 /// The hosts connect to the given address, and later send the instance's data there.
@@ -21,6 +21,11 @@ pub const CHANGE_MIGRATION: Call<ChangeMigration, ()> = patch(
     "/v1/instances/{name}/migration",
     OPERATOR,
     "Change the throttle, or leave out unknown types",
+);
+pub const SET_MIGRATION_LOGIN: Call<SetMigrationLogin, ()> = put(
+    "/v1/instances/{name}/migration/login",
+    Rule::Data(PersonRole::Administrator),
+    "Use another user or password for the old server",
 );
 pub const VERIFY_MIGRATION: Call<VerifyMigration, JobStatus> = post(
     "/v1/instances/{name}/migration/verify",

@@ -23,9 +23,11 @@ pub(crate) enum Migrate {
     /// Show which side takes the writes, how far the other side is, and the keys that are not copied
     #[command(after_help = "Example:\n  pollux migrate status shop")]
     Status(Target),
-    /// Change the throttle, or leave out keys of unknown types
+    /// Change the throttle or the login, or leave out keys of unknown types
     #[command(after_help = "Examples:\n  pollux migrate set shop --bytes-per-second 0\n  \
-                            pollux migrate set shop --skip-unknown-types")]
+                            pollux migrate set shop --skip-unknown-types\n  \
+                            pollux migrate set shop --from redis://10.0.0.9:6379\n\n\
+                            POLLUX_SOURCE_PASSWORD has the password if the address names none.")]
     Set(Set),
     /// Compare the types, values and deadlines of all keys while clients work
     #[command(after_help = "Example:\n  pollux migrate verify shop\n\n\
@@ -107,7 +109,7 @@ pub(crate) struct Start {
     /// Leave out the keys that match this pattern; may be given several times
     #[arg(long, value_name = "PATTERN")]
     pub(crate) exclude: Vec<String>,
-    /// Leave out and list the keys of types that Pollux lacks
+    /// Leave out and list the keys that the instance cannot hold
     #[arg(long)]
     pub(crate) skip_unknown_types: bool,
     /// Read at most this much data in a second, such as 10mb [default: no limit]
@@ -137,9 +139,15 @@ pub(crate) struct Set {
     /// Read at most this much data in a second, such as 10mb. 0: no limit
     #[arg(long, value_name = "SIZE", value_parser = size, group = "change")]
     pub(crate) bytes_per_second: Option<u64>,
-    /// Leave out and list the keys of types that Pollux lacks
+    /// Leave out and list the keys that the instance cannot hold
     #[arg(long, group = "change")]
     pub(crate) skip_unknown_types: bool,
+    /// The same old server, with another user or password
+    #[arg(long, value_name = "redis://[USER:PASSWORD@]HOST:PORT", group = "change")]
+    pub(crate) from: Option<String>,
+    /// Another password of the Sentinels
+    #[arg(long, value_name = "PASSWORD", requires = "from")]
+    pub(crate) sentinel_password: Option<String>,
 }
 
 #[derive(Debug, Args)]

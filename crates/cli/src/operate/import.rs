@@ -22,7 +22,7 @@ use cluster::import::progress::{FirstCopy, file_cutover};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};
-use super::loader::FileServer;
+use super::loader::{FileServer, gates};
 use super::origin::{Origin, open, origin};
 use super::recycle_bin::delete;
 use super::settings::warn_if_closed;
@@ -60,7 +60,7 @@ pub(super) struct Options {
     pub(super) force: bool,
     /// If the port is taken when the file is loaded, the instance gets the next free port.
     pub(super) any_port: bool,
-    /// Keys of an RDB file whose type Pollux lacks are left out.
+    /// Keys of an RDB file that the instance cannot hold are left out.
     pub(super) skip_unknown_types: bool,
 }
 
@@ -151,7 +151,8 @@ async fn take_file(
     if status.instances.iter().any(|instance| instance.name == name) {
         bail!(Trouble::new(format!("instance {name} exists already"), "choose another name"));
     }
-    let server = stop.or(FileServer::start(path, reachable_ip(dir)?, skip_unknown_types)).await?;
+    let sieve = skip_unknown_types.then(|| gates(&status, &request.params));
+    let server = stop.or(FileServer::start(path, reachable_ip(dir)?, sieve)).await?;
     server.check_databases(&request)?;
     let bytes = stop.or(data_bytes(server.source())).await?;
     let request = ImportRequest { instance: request, source: server.source() };
@@ -279,8 +280,8 @@ fn tell_flaws(source: &SourceState) {
     let incomplete = source.values.as_ref().and_then(|values| values.incomplete.as_ref());
     let incomplete = incomplete.map(|why| format!("not all values were compared: {why}"));
     let stopped = source.stopped.map(|_| format!("the instance {source}"));
-    for flaw in [stopped, source.overflow(), source.difference(), incomplete].into_iter().flatten()
-    {
+    let flaws = [stopped, source.overflow(), source.difference(), incomplete].into_iter().flatten();
+    for flaw in flaws.chain(source.values.iter().flat_map(|values| values.definitions.clone())) {
         say(format_args!("warning: {flaw}"));
     }
 }

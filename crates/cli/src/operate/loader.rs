@@ -9,6 +9,7 @@
 //! - A part of the data is not taken for all of it: neither one file of several, nor a file that is still being written. An AOF that
 //!   is cut off at its end is loaded as Redis does it, and a warning says so.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpListener};
@@ -18,10 +19,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use api::{CreateInstance, Ending, Source};
+use api::{CreateInstance, Ending, Source, Status};
 use kernel::alone::import::{manifests, parts, whole_of};
 use kernel::config::Config;
+use protocol::parameters::capability_of;
 use remote::Info;
+use transfer::Gates;
 
 use super::origin::open;
 use super::scratch::{Copier, Scratch, Wanted};
@@ -57,12 +60,8 @@ impl Drop for FileServer {
 }
 
 impl FileServer {
-    /// Returns when the file is loaded.
-    pub(super) async fn start(
-        path: &Path,
-        ip: IpAddr,
-        skip_unknown_types: bool,
-    ) -> Result<FileServer> {
+    /// Returns when the file is loaded. With `sieve`, the keys that an instance with these gates cannot hold are left out.
+    pub(super) async fn start(path: &Path, ip: IpAddr, sieve: Option<Gates>) -> Result<FileServer> {
         let password = base::random::token::<32>()?;
         let parent = std::env::temp_dir();
         let directory = Scratch::create(&parent, &password[..16]).with_context(|| {
@@ -72,7 +71,7 @@ impl FileServer {
         let copier = wanted.copier();
         // Signals are heard meanwhile. A copy that is not completed goes with its directory.
         let copied = tokio::task::spawn_blocking(move || {
-            let provided = provide(&from, directory.path(), &copier, skip_unknown_types)?;
+            let provided = provide(&from, directory.path(), &copier, sieve)?;
             Ok::<_, anyhow::Error>((directory, provided))
         });
         let (directory, provided) =
@@ -151,7 +150,7 @@ impl FileServer {
                     format!("{path} cannot be loaded: {why}"),
                     match why.contains("cannot be loaded: it is") {
                         true =>
-                            "no instance was created or changed; --skip-unknown-types leaves arrays and values of modules out of an RDB file",
+                            "no instance was created or changed; --skip-unknown-types leaves such keys out of an RDB file",
                         false => "no instance was created or changed",
                     }
                 ));
@@ -200,6 +199,15 @@ impl FileServer {
     }
 }
 
+/// The gates of an instance with these parameters. A gate is closed until all processes have its capability.
+pub(super) fn gates(status: &Status, params: &BTreeMap<String, String>) -> Gates {
+    Gates::of(|name| {
+        let said = params.iter().find(|(said, _)| said.eq_ignore_ascii_case(name));
+        said.is_none_or(|(_, value)| value.trim().eq_ignore_ascii_case("yes"))
+            && capability_of(name, "yes").is_none_or(|it| status.capabilities.common.has(it))
+    })
+}
+
 /// What a log of `pollux server` warns of from the beginning of the import on.
 fn warnings(log: &str) -> Vec<&str> {
     let lines = log.lines().skip_while(|line| !line.contains(" * importing "));
@@ -242,17 +250,17 @@ fn provide(
     path: &Path,
     directory: &Path,
     copier: &Copier,
-    skip_unknown_types: bool,
+    sieve: Option<Gates>,
 ) -> Result<Provided> {
     let mut taken = Vec::new();
     let mut take = |from: &Path, to: &Path| -> Result<()> {
         taken.push(Taken::of(from)?);
-        if skip_unknown_types {
+        if let Some(gates) = sieve {
             ensure!(
                 to.ends_with("dump.rdb"),
                 "--skip-unknown-types needs an RDB file: the commands of an AOF may depend on the keys that are left out"
             );
-            return copier.copy_known_types(from, to);
+            return copier.copy_known_types(from, to, gates);
         }
         copier.copy(from, to).with_context(|| {
             format!("cannot copy {} to the directory for temporary files", from.display())
@@ -319,7 +327,7 @@ mod tests {
 
     fn provided(path: &Path) -> Result<(tempfile::TempDir, Provided)> {
         let scratch = tempfile::tempdir()?;
-        let provided = provide(path, scratch.path(), &Wanted::default().copier(), false)?;
+        let provided = provide(path, scratch.path(), &Wanted::default().copier(), None)?;
         Ok((scratch, provided))
     }
 

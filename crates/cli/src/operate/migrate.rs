@@ -3,9 +3,10 @@
 use anyhow::{Result, bail};
 use api::routes::{self, Call};
 use api::{
-    ChangeMigration, CopyOptions, FinishMigration, JobStatus, KeyComparison, KeyFilter, KeyList,
-    MigrationPlan, MigrationProgress, MigrationStage, MigrationStatus, MigrationSwitched,
-    OldServer, ServerTls, Source, StartMigration, SwitchMigration, VerifyMigration,
+    CANNOT_HOLD, ChangeMigration, CopyOptions, FinishMigration, JobStatus, KeyComparison,
+    KeyFilter, KeyList, LACKS_TYPE, MigrationLogin, MigrationPlan, MigrationProgress,
+    MigrationStage, MigrationStatus, MigrationSwitched, OldServer, ServerTls, SetMigrationLogin,
+    Source, StartMigration, SwitchMigration, VerifyMigration,
 };
 use base::text::size;
 use serde::Serialize;
@@ -23,21 +24,7 @@ pub(crate) async fn migrate(command: Migrate) -> Result<()> {
     match command {
         Migrate::Start(args) => start(&args).await,
         Migrate::Status(target) => status(&target).await,
-        Migrate::Set(Set { target, bytes_per_second, skip_unknown_types }) => {
-            let change = ChangeMigration {
-                bytes_per_second,
-                skip_unknown_types: skip_unknown_types.then_some(true),
-            };
-            call(&target, routes::CHANGE_MIGRATION, &change).await?;
-            if target.json {
-                return status(&target).await;
-            }
-            say(format_args!(
-                "changed; `pollux migrate status {}` shows the progress",
-                target.name
-            ));
-            Ok(())
-        }
+        Migrate::Set(args) => set(args).await,
         Migrate::Verify { target, repair } => verify(&target, repair).await,
         Migrate::Cutover(Cutover { switch: args, writers_stopped, stop_all_writers, finish }) => {
             let name = &args.target.name;
@@ -70,6 +57,33 @@ pub(crate) async fn migrate(command: Migrate) -> Result<()> {
     }
 }
 
+async fn set(args: Set) -> Result<()> {
+    let Set { target, bytes_per_second, skip_unknown_types, from, sentinel_password } = args;
+    if let Some(from) = from {
+        let Source { host, port, user, password, .. } =
+            address(&from).map_err(wrong_address)?.into_source();
+        let login = MigrationLogin {
+            address: Some(format!("{host}:{port}")),
+            user,
+            password,
+            sentinel_password,
+        };
+        call(&target, routes::SET_MIGRATION_LOGIN, &SetMigrationLogin { from: login }).await?;
+    }
+    let change = ChangeMigration {
+        bytes_per_second,
+        skip_unknown_types: skip_unknown_types.then_some(true),
+    };
+    if change != ChangeMigration::default() {
+        call(&target, routes::CHANGE_MIGRATION, &change).await?;
+    }
+    if target.json {
+        return status(&target).await;
+    }
+    say(format_args!("changed; `pollux migrate status {}` shows the progress", target.name));
+    Ok(())
+}
+
 async fn call<B: Serialize + Sync, R: DeserializeOwned>(
     target: &Target,
     route: Call<B, R>,
@@ -90,9 +104,17 @@ async fn result<R: DeserializeOwned>(target: &Target, operation: u64) -> Result<
     }
 }
 
+fn address(text: &str) -> Result<Address, String> {
+    Address::parse(text)?
+        .ok_or_else(|| format!("an address is written {ADDRESS_FORM}, or rediss://... for TLS"))
+}
+
+fn wrong_address(why: impl std::fmt::Display) -> Trouble {
+    Trouble::usage(format!("--from: {why}"), "see docs/migrate.md")
+}
+
 fn old_server(args: &Start) -> Result<OldServer, String> {
-    let address = Address::parse(&args.from)?
-        .ok_or_else(|| format!("an address is written {ADDRESS_FORM}, or rediss://... for TLS"))?;
+    let address = address(&args.from)?;
     let is_tls = address.is_tls;
     if address.names_db {
         return Err("a database is selected with --db, not in the address".to_owned());
@@ -123,8 +145,7 @@ async fn start(args: &Start) -> Result<()> {
         ));
     }
     let request = StartMigration {
-        from: old_server(args)
-            .map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/migrate.md"))?,
+        from: old_server(args).map_err(wrong_address)?,
         options: CopyOptions {
             filter: KeyFilter {
                 dbs: args.dbs.clone(),
@@ -206,7 +227,7 @@ async fn status(target: &Target) -> Result<()> {
         ("limit", Vec::from_iter(limit)),
     ] {
         if !values.is_empty() {
-            say(format_args!("{title}: {}", values.join(" ")));
+            say(format_args!("{title}: {}", values.join(" ").replace('\n', "\\n")));
         }
     }
     let progress = progress.unwrap_or_default();
@@ -224,9 +245,12 @@ async fn status(target: &Target) -> Result<()> {
         // The summary has the refusal of the process, which names the ways out.
         _ if paused.is_some() => {}
         MigrationStage::Following if progress.failed.count > 0 => {
-            say(format_args!(
-                "to leave out keys of unknown types: `pollux migrate set {name} --skip-unknown-types`"
-            ));
+            let mut notes = progress.failed.examples.iter().map(|key| &key.note);
+            if notes.any(|note| note.starts_with(LACKS_TYPE) || note.starts_with(CANNOT_HOLD)) {
+                say(format_args!(
+                    "to leave out keys of unknown types: `pollux migrate set {name} --skip-unknown-types`"
+                ));
+            }
         }
         MigrationStage::Following if progress.problem.is_none() => {
             say(format_args!("next: `pollux migrate cutover {name}`"))
@@ -289,6 +313,7 @@ fn print_comparison(comparison: &KeyComparison, is_repaired: bool) {
     say(format_args!("equal keys: {equal}; written meanwhile, and not compared: {changing}"));
     print_keys(if is_repaired { "different, and repaired" } else { "different" }, differing);
     print_keys("not copied", failed);
+    comparison.definitions.iter().for_each(|warning| say(format_args!("warning: {warning}")));
     print_set_aside(comparison);
 }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Ending, Source};
+use api::{Ending, Source, is_login_refused};
 use remote::{Connection, Login};
 
 pub(super) const ADDRESS_FORM: &str = "redis://[user:password@]host:port";
@@ -73,10 +73,8 @@ impl Address {
         let (server, db) = rest.split_once('/').unwrap_or((rest, ""));
         let (host, port) = host_and_port(server)?;
         let other_password = option("password").map_or(Ok(other_password), decoded)?;
-        // A single word is the password, as for redis-cli. Beside another password, that word is the user.
-        let is_login_bare = !login.is_empty()
-            && !login.contains(':')
-            && (other_password.is_empty() || other_password == decoded(login)?);
+        // A single word is the password, as for redis-cli. Beside another password, that word is first tried as the user.
+        let is_login_bare = !login.is_empty() && !login.contains(':') && other_password.is_empty();
         let (user, password) =
             login.split_once(':').unwrap_or(if is_login_bare { ("", login) } else { (login, "") });
         let user = decoded(option("username").filter(|_| user.is_empty()).unwrap_or(user))?;
@@ -92,7 +90,17 @@ impl Address {
     }
 
     /// Drops a login without a colon if the server has no password: `redis://default@host` then names a user.
+    /// Drops a user that equals the password if the server refuses that user. Where this machine cannot ask, the hosts try both.
     pub(super) fn into_source(mut self) -> Source {
+        let Source { user, password, .. } = &self.source;
+        if !self.is_tls
+            && !user.is_empty()
+            && user == password
+            && open(self.source.clone(), PROBE_MAX).is_err_and(|why| is_login_refused(&why))
+        {
+            self.source.user.clear();
+            self.is_login_bare = true;
+        }
         let has_none = |why: String| {
             why.contains("without any password") || why.contains("no password is set")
         };
@@ -179,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_single_word_is_the_user_only_beside_another_password() {
-        for (other, expect) in [("", ["", "me"]), ("me", ["", "me"]), ("s", ["me", "s"])] {
+        for (other, expect) in [("", ["", "me"]), ("me", ["me", "me"]), ("s", ["me", "s"])] {
             let Source { user, password, .. } = parse("redis://me@old", other).source;
             assert_eq!([user, password], expect);
         }

@@ -16,7 +16,7 @@ use base::{Durability, UnixMs};
 
 use super::backup::store_name;
 use super::connection::{connect, unreachable};
-use super::loader::FileServer;
+use super::loader::{FileServer, gates};
 use super::origin::origin;
 use super::settings::warn_if_closed;
 use super::{import, watch};
@@ -293,11 +293,13 @@ async fn file_in_place(client: &Client, dir: &Path, args: &Recover, file: &str) 
     let Recover { ref name, force, dry_run, json, skip_unknown_types, .. } = *args;
     origin(file).map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/backup.md"))?;
     // Loading the file may take long, so a wrong name is reported first.
-    client.instance(name).await.map_err(|error| unreachable(dir, error))?;
+    let settings = client.call(routes::INSTANCE_SETTINGS, &[("name", name)], &()).await;
+    let params = settings.map_err(|error| unreachable(dir, error))?.params;
+    let status = client.status().await.map_err(|error| unreachable(dir, error))?;
+    let sieve = skip_unknown_types.then(|| gates(&status, &params));
     let (path, mut stop) = (Path::new(file), import::Stop::listen()?);
     let (at_ms, bytes) = written(path).with_context(|| file.to_owned())?;
-    let server =
-        stop.or(FileServer::start(path, import::reachable_ip(dir)?, skip_unknown_types)).await?;
+    let server = stop.or(FileServer::start(path, import::reachable_ip(dir)?, sieve)).await?;
     let request = RestoreFile {
         source: server.source(),
         file: file.to_owned(),

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, ensure};
 use rustix::io::{FdFlags, fcntl_setfd};
+use transfer::{Gates, unfit};
 use wire::rdb::load::Sieve;
 
 use crate::out::say;
@@ -102,8 +103,8 @@ impl Copier {
         self.fill(&source, &mut target)
     }
 
-    /// Copies an RDB file without the keys whose type Pollux lacks, and prints those keys.
-    pub(super) fn copy_known_types(&self, from: &Path, to: &Path) -> Result<()> {
+    /// Copies an RDB file without the keys that the instance cannot hold, and prints those keys.
+    pub(super) fn copy_known_types(&self, from: &Path, to: &Path, gates: Gates) -> Result<()> {
         let source = File::open(from)?;
         let mut target = OpenOptions::new().write(true).create_new(true).mode(0o600).open(to)?;
         let (mut sieve, mut input, mut count) = (Sieve::default(), Vec::new(), 0_u64);
@@ -114,10 +115,18 @@ impl Copier {
                 "the file is cut off"
             );
             let mut kept = Vec::new();
-            let passed = sieve.pass(&input, &mut kept, |db, key, kind| {
-                count += 1;
-                say(format_args!("left out: \"{}\" in database {db}: {kind}", key.escape_ascii()));
-            })?;
+            let passed = sieve.pass(
+                &input,
+                &mut kept,
+                |value| unfit(value, gates),
+                |db, key, kind| {
+                    count += 1;
+                    say(format_args!(
+                        "left out: \"{}\" in database {db}: {kind}",
+                        key.escape_ascii()
+                    ));
+                },
+            )?;
             input.drain(..passed);
             target.write_all(&kept)?;
         }

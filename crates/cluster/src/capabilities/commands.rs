@@ -9,6 +9,7 @@ use crate::alarms::model::{AlarmChange, ContactChange, InstanceAlarmChange};
 use crate::backups::model::BackupChange;
 use crate::drills::model::NetworkDrillChange;
 use crate::instances::model::SpecChange;
+use crate::migration::model::MigrationChange;
 use crate::operations::model::{OperationCommand, Phase};
 use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
@@ -172,6 +173,9 @@ impl Command {
             Command::ChangeInstanceAlarms(
                 InstanceAlarmChange::SetRule { .. } | InstanceAlarmChange::AddContact { .. },
             ) => Capability::InstanceAlarms.into(),
+            Command::ChangeMigration { change: MigrationChange::Login(_), .. } => {
+                Capability::MigrationLogin.into()
+            }
             Command::ChangeMigration { .. } => Capability::Migrations.into(),
             Command::MoveServer { .. } | Command::ClaimHost { .. } => {
                 Capability::MovingHosts.into()

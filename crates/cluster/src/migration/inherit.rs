@@ -2,12 +2,17 @@
 
 use api::{ChangeUser, OldServer, Survey};
 use base::RedisVersion;
-use protocol::parameters::{Kind, PARAMETERS, REDIS_VERSION, check_change, check_value, index_of};
+use protocol::parameters::{
+    Kind, PARAMETERS, REDIS_VERSION, Values, check_change, check_value, index_of, is_secret,
+    known_name,
+};
 
 use crate::instances::settings::Wanted;
 use crate::state::{Instance, State};
 
 const DEFAULT_USER: &str = "default";
+/// A warning shows this much of a value or of a user's name.
+const VALUE_CHARS_MAX: usize = 100;
 
 /// Notes in `survey` which settings are taken over, and which cannot be.
 pub fn settings<'a>(
@@ -42,7 +47,7 @@ pub fn settings<'a>(
         }
     }
     if survey.users.is_empty() && !server.password.is_empty() {
-        if !["", DEFAULT_USER].contains(&server.user.as_str()) {
+        if !["", DEFAULT_USER, &server.password].contains(&server.user.as_str()) {
             survey
                 .plan
                 .warnings
@@ -56,8 +61,12 @@ pub fn settings<'a>(
     wanted
 }
 
-/// The warnings about the memory bound and the version of the old server, which are never taken over.
-pub fn omissions(state: &State, instance: &Instance, survey: &Survey) -> Vec<String> {
+/// The warnings about all that the old server has, and the instance lacks after [`settings`].
+pub fn omissions(
+    state: &State,
+    instance: &Instance,
+    (server, survey): (&OldServer, &Survey),
+) -> Vec<String> {
     let (name, params, mut warnings) =
         (&instance.name, state.params_of_nodes(instance), Vec::new());
     let bound = params.get("maxmemory").and_then(|it| base::size::parse(it)).unwrap_or(0);
@@ -77,6 +86,74 @@ pub fn omissions(state: &State, instance: &Instance, survey: &Survey) -> Vec<Str
              For the old replies: `pollux instance set {name} --redis-version {nearest}`",
             survey.version
         ));
+    }
+    let (values, _) = Values::with(&params);
+    let is_off = |name: &str| known_name(name).is_some_and(|name| !values.is_on(name));
+    warnings
+        .extend(survey.gated.iter().filter(|(name, _)| is_off(name)).map(|(_, text)| text.clone()));
+    warnings.extend(safeguards(instance, &values, (server, survey)));
+    warnings
+}
+
+/// Names the settings, users and disabled commands that the instance does not share with the old server.
+fn safeguards(
+    instance: &Instance,
+    values: &Values,
+    (server, survey): (&OldServer, &Survey),
+) -> Vec<String> {
+    let (name, users, mut warnings) = (&instance.name, &instance.settings.users, Vec::new());
+    let has_password = !values.text("requirepass").is_empty() || users.contains_key(DEFAULT_USER);
+    let is_kept = |name: &str, value: &str| {
+        let Some(row) = index_of(name.as_bytes()).map(|index| &PARAMETERS[index]) else {
+            return false;
+        };
+        let own = values.text(row.name);
+        match name {
+            "requirepass" => has_password,
+            "tls-port" => own != "0",
+            _ => {
+                !row.is_secret && row.kind.normalize(own, row.default).is_ok_and(|own| own == value)
+            }
+        }
+    };
+    let mut dropped = survey.changed_params.clone();
+    dropped.retain(|name, value| !is_kept(name, value));
+    if dropped.get("appendfsync").is_some_and(|value| value == "always") {
+        warnings.push(format!(
+            "the old server has appendfsync always, and {name} replies before a write is on its disk. \
+             For the same safeguard: `pollux instance set {name} appendfsync=always`"
+        ));
+    }
+    if (server.tls.is_some() || dropped.contains_key("tls-port")) && !is_kept("tls-port", "") {
+        warnings.push(format!(
+            "clients of the old server use TLS, and {name} has no TLS port. A new instance gets one with --set tls-port=N"
+        ));
+    }
+    if !survey.disabled_commands.is_empty() {
+        warnings.push(format!(
+            "the old server has renamed or disabled these commands, and {name} has them under their usual names: {}. \
+             To take one away: `pollux instance user set {name} default -{}`",
+            survey.disabled_commands.join(", "),
+            survey.disabled_commands[0].to_ascii_lowercase()
+        ));
+    }
+    let lacking = survey.users.iter().filter(|(user, rules)| {
+        let is_kept = users.contains_key(*user) || *user == DEFAULT_USER && has_password;
+        !is_kept && !is_factory_default(user, rules)
+    });
+    let lacking = Vec::from_iter(lacking.map(|(user, _)| format!("{user:.VALUE_CHARS_MAX$}")));
+    let dropped =
+        Vec::from_iter(dropped.iter().map(|(name, value)| match is_secret(name.as_bytes()) {
+            true => name.clone(),
+            false => format!("{name} \"{value:.VALUE_CHARS_MAX$}\""),
+        }));
+    for (what, names) in [("users", lacking), ("settings", dropped)] {
+        if !names.is_empty() {
+            warnings.push(format!(
+                "{what} of the old server that are not taken over: {}",
+                names.join(", ")
+            ));
+        }
     }
     warnings
 }

@@ -1,7 +1,8 @@
 //! A migration as it is stored, its commands, and the phases of its operations.
 
 use api::{
-    ChangeMigration, CopyOptions, MigrationGoal, MigrationSwitched, OldServer, SwitchMigration,
+    ChangeMigration, CopyOptions, MigrationGoal, MigrationLogin, MigrationSwitched, OldServer,
+    SwitchMigration,
 };
 use base::{Epoch, UnixMs};
 use serde::{Deserialize, Serialize};
@@ -72,6 +73,8 @@ pub enum MigrationChange {
     },
     /// The migration loads a file. After the last `Switch`, the instance replaces the instance with this name.
     Replace(String),
+    /// The old server has another user or password.
+    Login(MigrationLogin),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -50,6 +50,10 @@ impl State {
                     wanted.skip_unknown_types.unwrap_or(options.skip_unknown_types);
                 options.check().map_err(Rejected::Conflict)?;
             }
+            MigrationChange::Login(ref login) => {
+                migration.server =
+                    migration.server.with_login(login).map_err(Rejected::Conflict)?;
+            }
             MigrationChange::Complete { keys, .. } => migration.complete_keys = Some(keys),
             MigrationChange::Pause(ref why) => migration.paused = Some(why.clone()),
             MigrationChange::Begin { goal, .. } => {
@@ -152,7 +156,9 @@ impl State {
             return Some(format!("operation {} is still running: {}", other.id, other.description));
         }
         Some(match change {
-            Begin { .. } | End { .. } | MigrationChange::Set(_) if self.is_loading_file(name) => {
+            Begin { .. } | End { .. } | MigrationChange::Set(_) | MigrationChange::Login(_)
+                if self.is_loading_file(name) =>
+            {
                 format!("instance {name} belongs to a restore: see `pollux operation list`")
             }
             Begin { is_cut_over: true, .. } if !migration.is_cut_over => {

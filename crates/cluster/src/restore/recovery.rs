@@ -320,6 +320,11 @@ pub fn sum(outcomes: impl IntoIterator<Item = KeysOutcome>) -> KeysOutcome {
         sum.examples.changed.extend(one.examples.changed);
         sum.examples.removed.extend(one.examples.removed);
         restore::add_memory(&mut sum.memory, one.memory);
+        for warning in one.warnings {
+            if !sum.warnings.contains(&warning) {
+                sum.warnings.push(warning);
+            }
+        }
         sum
     };
     outcomes.into_iter().fold(KeysOutcome::default(), add)

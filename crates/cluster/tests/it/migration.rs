@@ -105,9 +105,9 @@ fn the_check_names_a_memory_bound_and_a_version_that_the_instance_lacks() {
     let mut instance = state.instances["cache"].clone();
     let survey = Survey { version: "8.8.0".into(), maxmemory: 20 << 20, ..Survey::default() };
     instance.params.clear();
-    let text = omissions(&state, &instance, &survey).concat();
+    let text = omissions(&state, &instance, (&api::OldServer::default(), &survey)).concat();
     assert!(text.contains("maxmemory=20mb") && text.contains("--redis-version 8.6"), "{text}");
     instance.params.insert("maxmemory".into(), "1gb".into());
     instance.params.insert("redis-version".into(), "8.6".into());
-    assert_eq!(omissions(&state, &instance, &survey).concat(), "");
+    assert_eq!(omissions(&state, &instance, (&api::OldServer::default(), &survey)).concat(), "");
 }

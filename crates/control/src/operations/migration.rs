@@ -135,7 +135,8 @@ async fn drain(runner: &Runner, request: SwitchMigration, stopped: UnixMs) -> Re
     let pause = (gap.is_some() && !request.finish)
         .then(|| MigrationChange::Pause("a forced switch has left keys behind".to_owned()));
     let paused = pause.as_ref().map(|_| "the other side keeps its keys, and does not follow until `pollux migrate verify --repair`".to_owned());
-    let warnings = [gap, paused, skipped, warning, events].into_iter().flatten().collect();
+    let warnings = [gap, paused, skipped, warning, events].into_iter().flatten();
+    let warnings = warnings.chain(std::mem::take(&mut comparison.definitions)).collect();
     let result = Box::new(MigrationSwitched { writes_to, comparison, unavailable_ms: 0, warnings });
     let switch =
         MigrationChange::Switch { order: migration.order, epochs, keys, ends: request.finish };

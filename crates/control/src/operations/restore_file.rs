@@ -7,11 +7,13 @@
 //! A failure before the exchange deletes the new instance. The old instance serves until the exchange.
 
 use api::{
-    ApiError, CopyOptions, MigrationGoal, OldServer, RestoreFile, Restored, TransferTask, Usage,
+    ApiError, CopyOptions, MigrationGoal, OldServer, RestoreFile, Restored, Survey, TransferTask,
+    Usage,
 };
 use base::clock;
 use cluster::instances::fit;
 use cluster::migration::model::MigrationChange;
+use cluster::migration::orders;
 use cluster::operations::model::{Outcome, Phase};
 use cluster::restore::file::{self, FileLoad};
 use cluster::restore::recovery::{Damage, stand_in};
@@ -30,9 +32,7 @@ pub(super) async fn check(runner: &Runner, request: &RestoreFile) -> Result<(), 
     runner.check_recent("nothing was changed")?;
     runner.until_workers_report().await?;
     let server = OldServer::from(source);
-    let (options, nodes) = (CopyOptions::default(), Vec::new());
-    let task = TransferTask::Survey { server: Box::new(server.clone()), options, nodes };
-    let survey = migration::survey(controller, task).await?;
+    let survey = survey(runner, &server).await?;
     // The instance of a failed restore may still be stopping.
     controller
         .wait(REMOVED_MAX, |state, _, _| state.instances.get(&new).is_none_or(|it| !it.deleting))
@@ -61,6 +61,12 @@ pub(super) async fn check(runner: &Runner, request: &RestoreFile) -> Result<(), 
         controller.with(|_, seen, _| fit::check_migration(&after, seen, (&new, true), added))?;
     let (mut warnings, shards) = (judge(findings, force)?, old.shards.len());
     warnings.extend(restore::overruled(runner));
+    if !survey.own_definitions.is_empty() {
+        warnings.push(format!(
+            "the file lacks these definitions, so {name} loses them: {}",
+            survey.own_definitions.join(", ")
+        ));
+    }
     let result =
         Restored { instance: name.to_owned(), endpoint: None, at_ms, shards, bytes, warnings };
     if dry_run {
@@ -72,6 +78,20 @@ pub(super) async fn check(runner: &Runner, request: &RestoreFile) -> Result<(), 
         async move { runner.advance(phase, commands?).await }
     };
     free::with_free_port(controller, (&bind, from), create).await
+}
+
+/// Looks at the file, and at the instance if its masters answer.
+async fn survey(runner: &Runner, server: &OldServer) -> Result<Survey, ApiError> {
+    let ask = |nodes| {
+        let (server, options) = (Box::new(server.clone()), CopyOptions::default());
+        migration::survey(&runner.controller, TransferTask::Survey { server, options, nodes })
+    };
+    let state = runner.controller.consensus.state();
+    let masters = orders::masters(&state, runner.instance(&state)?);
+    match ask(masters.into_iter().take(1).map(|master| master.node).collect()).await {
+        Err(error) if !is_interruption(&error) => ask(Vec::new()).await,
+        survey => survey,
+    }
 }
 
 fn attend(result: &Restored) -> Phase {

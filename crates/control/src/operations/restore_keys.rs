@@ -47,6 +47,7 @@ pub(super) async fn check(runner: &Runner, mut restore: Restore) -> Result<(), A
         }
         if keys.dry_run {
             restore.warnings.extend(without_key(&keys, &found));
+            restore.warnings.extend_from_slice(&found.warnings);
             return runner.done(KeysOutcome { warnings: restore.warnings, ..found }).await;
         }
     }
@@ -64,6 +65,7 @@ pub(super) async fn write(runner: &Runner, restore: &Restore) -> Result<(), ApiE
     let done = run(runner, restore, &keys(restore), (CHECKED, 99)).await?;
     let mut warnings = restore.warnings.clone();
     warnings.extend(without_key(&keys(restore), &done));
+    warnings.extend_from_slice(&done.warnings);
     if runner.is_resumed {
         let text = "another config server took over meanwhile: keys that were restored before that count as equal";
         warnings.push(text.to_owned());

@@ -2,8 +2,9 @@
 
 use api::{
     ApiError, Capability, CreateInstance, ErrorCode, FinishMigration, MigrationFinished,
-    MigrationGoal, MigrationPlan, MigrationStatus, OldServer, OperationKind, StartMigration,
-    Survey, SwitchMigration, TransferTask, Usage, VerifyMigration, routes,
+    MigrationGoal, MigrationPlan, MigrationStatus, OldServer, OperationKind, SetMigrationLogin,
+    StartMigration, Survey, SwitchMigration, TransferTask, Usage, VerifyMigration,
+    is_login_refused, routes,
 };
 use auth::{Actor, forbidden};
 use axum::body::Bytes;
@@ -37,6 +38,7 @@ pub(super) fn routes(table: Table) -> Table {
         .add(routes::START_MIGRATION, start)
         .add(routes::MIGRATION, show)
         .add(routes::CHANGE_MIGRATION, change)
+        .add(routes::SET_MIGRATION_LOGIN, set_login)
         .add(routes::VERIFY_MIGRATION, verify)
         .add(routes::MIGRATION_CUTOVER, cutover)
         .add(routes::MIGRATION_BACK, back)
@@ -80,8 +82,6 @@ async fn start(
         .map_err(|it| refusal(&app.controller, it))?;
     let instance = after.instances.get(&name).ok_or_else(|| no_instance(&name))?;
     survey.obstacles.extend(missing_database(instance, survey.last_db));
-    let omissions = inherit::omissions(&after, instance, &survey);
-    survey.plan.warnings.splice(..0, omissions);
     match survey.instance_keys {
         _ if request.no_settings => {}
         0 => commands.extend(
@@ -96,6 +96,11 @@ async fn start(
             .warnings
             .push("the instance has keys, so it keeps its own users and settings".to_owned()),
     }
+    let settled = fit::after(&app.controller.consensus.state(), &commands)
+        .map_err(|it| refusal(&app.controller, it))?;
+    let instance = settled.instances.get(&name).ok_or_else(|| no_instance(&name))?;
+    let omissions = inherit::omissions(&settled, instance, (&request.from, &survey));
+    survey.plan.warnings.splice(..0, omissions);
     let Survey { addresses, sentinels, master_name, mut plan, obstacles, enables_events, .. } =
         survey;
     let StartMigration { from, mut options, replace, force, dry_run, .. } = request;
@@ -218,6 +223,26 @@ async fn change(
 ) -> Result<Json<()>, Failure> {
     find(&app, &name)?;
     commit(&app.controller, command(&name, MigrationChange::Set(parse(&body)?))).await?;
+    Ok(Json(()))
+}
+
+/// A login that the old server refuses changes nothing. While that server is down, any login is taken.
+async fn set_login(
+    State(app): State<App>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<()>, Failure> {
+    let SetMigrationLogin { from: login } = parse(&body)?;
+    let Migration { server, options, .. } = find(&app, &name)?;
+    let server = Box::new(server.with_login(&login).map_err(invalid)?);
+    check_capability(&app, Capability::MigrationLogin, "another login for a migration")?;
+    let task = TransferTask::Survey { server, options, nodes: Vec::new() };
+    if let Err(error) = migration::survey(&app.controller, task).await
+        && is_login_refused(&error.message)
+    {
+        return Err(error.into());
+    }
+    commit(&app.controller, command(&name, MigrationChange::Login(login))).await?;
     Ok(Json(()))
 }
 

@@ -196,7 +196,7 @@ impl Redaction {
         match (name, &mut *value) {
             (_, Value::Array(items)) => items.iter_mut().for_each(|it| self.hide_login(name, it)),
             ("user", Value::String(text)) if !text.is_empty() => self.take(value),
-            ("addresses" | "sentinels" | "host", Value::String(text))
+            ("address" | "addresses" | "sentinels" | "host", Value::String(text))
                 if text.contains(['@', '=', ' ']) =>
             {
                 self.take(value);

@@ -14,6 +14,7 @@ use wire::shebang::LibraryHeader;
 
 use super::LoadError;
 use super::decode::{self, CollectionBuilder};
+use crate::admit::{Gates, Refusal, admit};
 
 /// Whether a key is to be loaded, by its database and name.
 pub(super) type IsWanted = Arc<dyn Fn(u16, &[u8]) -> bool + Send + Sync>;
@@ -222,8 +223,14 @@ impl Builder<'_> {
             return Ok(());
         }
         decode::to_shard(&mut value, self.lead_ms);
-        let body = decode::body(&mut value, &self.rules.thresholds);
-        self.push(head, body.ok_or_else(|| invalid(head))?)
+        match admit(&mut value, &self.rules.thresholds, Gates::OPEN) {
+            Ok(body) => self.push(head, body),
+            Err(Refusal::Damaged) => Err(invalid(head)),
+            Err(Refusal::Unfit(what)) => {
+                let key = String::from_utf8_lossy(head.key).into_owned();
+                Err(Misfit { offset: head.offset, error: RdbError::Key { key, what } }.into())
+            }
+        }
     }
 
     fn check_db(&self, head: &Head<'_>) -> Result<(), LoadError> {

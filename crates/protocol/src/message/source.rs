@@ -153,6 +153,9 @@ pub struct ValueCheck {
     pub first_differing: Option<String>,
     /// Why not all values were compared.
     pub incomplete: Option<String>,
+    /// How the libraries of functions, search indexes and aliases of both sides differ.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub definitions: Vec<String>,
 }
 
 impl SourceState {

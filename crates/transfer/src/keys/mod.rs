@@ -5,6 +5,7 @@
 //! ```
 //!
 //! A key whose time would be up by now stays as it is. Keys are removed first, which makes room for the others.
+//! A restore of all keys also adds the libraries, indexes and aliases that are gone. Any other restore names them.
 
 pub(crate) mod link;
 mod now;
@@ -26,6 +27,7 @@ use wire::resp::response::Response;
 
 use crate::error::TransferError;
 use crate::listing::Listing;
+use crate::migrate::restore_definitions;
 use crate::names::InstanceFolder;
 use crate::progress::Progress;
 use crate::store::Store;
@@ -119,6 +121,14 @@ pub(crate) fn bring_back(
             }
             worked => worked?,
         }
+    }
+    // Every shard with slots has the same definitions.
+    if let Some(past) = pasts.iter().find(|past| !past.slots.is_empty()) {
+        let mode = (request.pattern == "*", request.dry_run);
+        outcome.warnings = restore_definitions(past.data(), running, request.db, mode)
+            .unwrap_or_else(|why| {
+                vec![format!("libraries and search indexes were not compared: {why}")]
+            });
     }
     Ok(outcome)
 }

@@ -7,11 +7,13 @@
 mod stream;
 
 use base::{Slot, Times, UnixMs};
+use image::admit::{self, Gates};
 use store::bloom::Filter;
 use store::{Graveyard, Hash, Rng, Store as Data, StringRef, Typed, Value, digest};
 use wire::data_type::DataType;
 use wire::effect::{Effect, End};
 use wire::listpack::Element;
+use wire::rdb::load;
 use wire::resp::response::Response;
 
 use super::link::Link;
@@ -30,7 +32,11 @@ const KEY: &[u8] = b"k";
 pub(crate) type Call<'c, E> = dyn FnMut(&[&[u8]]) -> Result<Response, E> + 'c;
 
 /// A value that was read in parts.
-pub(crate) struct Fetched(Data);
+pub(crate) struct Fetched {
+    data: Data,
+    /// Describes a value that Pollux cannot hold. Such a value is not read.
+    pub(crate) unfit: Option<String>,
+}
 
 /// The number of elements in the next part, which follows from the size of the last part.
 #[derive(Clone, Copy)]
@@ -76,6 +82,7 @@ impl Fetched {
     ) -> Result<Option<Fetched>, E> {
         let pace = Pace { bytes: part_bytes.min(PART_BYTES), count: 1 };
         let mut data = Data::new(1, Graveyard::immediate(), Rng::new(1));
+        let mut unfit = None;
         match kind {
             b"string" => fetch_string(call, key, pace.bytes, &mut data)?,
             b"list" => fetch_list(call, key, pace, &mut data)?,
@@ -83,12 +90,15 @@ impl Fetched {
             // No command reads a document in parts.
             b"ReJSON-RL" => {
                 let text = call(&[b"JSON.GET", key])?;
-                if let Some(Ok(packed)) = text.as_bytes().map(json::Packed::parse) {
+                let text = text.as_bytes();
+                if let Some(Ok(packed)) = text.map(json::Packed::parse) {
                     let edit = &json::Edit::of_whole(packed.as_bytes());
                     add(&mut data, &Effect::Typed { key: KEY, kind: DataType::Json, edit });
+                } else if let Some(text) = text {
+                    unfit = admit::unfit(load::Value::Json(text.to_vec()), Gates::OPEN);
                 }
             }
-            b"MBbloom--" => fetch_filter(call, key, &mut data)?,
+            b"MBbloom--" => unfit = fetch_filter(call, key, &mut data)?.map(str::to_owned),
             b"set" => scan(call, b"SSCAN", key, pace, |_, members| {
                 add(&mut data, &Effect::SetAdd { key: KEY, members: members.to_vec() });
                 Ok(())
@@ -109,12 +119,12 @@ impl Fetched {
             })?,
             _ => return Ok(None),
         }
-        Ok(Some(Fetched(data)))
+        Ok(Some(Fetched { data, unfit }))
     }
 
     /// `None`: the key was gone.
     pub(crate) fn value(&self) -> Option<Value<'_>> {
-        self.0.db(0).get(KEY).map(|entry| entry.value())
+        self.data.db(0).get(KEY).map(|entry| entry.value())
     }
 }
 
@@ -123,7 +133,12 @@ fn add(data: &mut Data, effect: &Effect<'_>) {
     let _ = data.apply(0, effect);
 }
 
-fn fetch_filter<E>(call: &mut Call<'_, E>, key: &[u8], data: &mut Data) -> Result<(), E> {
+/// Returns the description of a filter whose header is refused.
+fn fetch_filter<E>(
+    call: &mut Call<'_, E>,
+    key: &[u8],
+    data: &mut Data,
+) -> Result<Option<&'static str>, E> {
     let mut iterator = 0;
     while let Response::Array(answer) =
         call(&[b"BF.SCANDUMP", key, iterator.to_string().as_bytes()])?
@@ -134,11 +149,13 @@ fn fetch_filter<E>(call: &mut Call<'_, E>, key: &[u8], data: &mut Data) -> Resul
             Value::Typed(Typed::Bloom(filter)) => Some(filter),
             _ => None,
         });
-        let Some(edit) = &Filter::edit_of_chunk(filter, next.cast_unsigned(), bytes) else { break };
+        let Some(edit) = &Filter::edit_of_chunk(filter, next.cast_unsigned(), bytes) else {
+            return Ok((iterator == 0).then_some(wire::bloom::UNFIT));
+        };
         add(data, &Effect::Typed { key: KEY, kind: DataType::Bloom, edit });
         iterator = *next;
     }
-    Ok(())
+    Ok(None)
 }
 
 fn fetch_string<E>(

@@ -94,6 +94,11 @@ impl Past {
         entry.expiry().is_none_or(|at| at > self.at)
     }
 
+    /// Has all libraries, indexes and aliases, but only the needed keys.
+    pub(super) fn data(&self) -> &Data {
+        &self.data
+    }
+
     pub(super) fn times(&self) -> Times {
         self.times
     }
@@ -125,7 +130,7 @@ fn apply(data: &mut Data, wanted: &Wanted, record: &Record<'_>) -> Result<(), Mi
         | Effect::FunctionDelete { .. }
         | Effect::FunctionFlush
         | Effect::IndexSet { .. }
-        | Effect::IndexDelete { .. } => return Ok(()),
+        | Effect::IndexDelete { .. } => (db, None, effect),
         Effect::Rename { from, to } => match (wanted.needs(from), wanted.needs(to)) {
             (true, true) => (db, Some(to), effect),
             (true, false) => (db, Some(from), Effect::Delete { key: from }),

@@ -3,7 +3,7 @@
 //! Only the commands that are listed here are replayed. Each has the same result on every server, whatever its other keys.
 //! The keys that any other command writes are copied by value.
 
-use catalog::{Args, CommandSpec, KeyFlag};
+use catalog::{Args, CommandSpec, KeyFlag, replicated};
 use remote::psync::TRY;
 
 use super::side::{Command, command};
@@ -113,6 +113,10 @@ fn kind_of(name: &str) -> Option<(Kind, Option<Deadline>)> {
 }
 
 pub(super) fn of_command<'a>(args: &Args<'a>) -> Vec<Change<'a>> {
+    if let Some(change) = replicated::index_change(args) {
+        let all = change.deletes_documents.then_some(Change::All);
+        return [Change::Definitions].into_iter().chain(all).collect();
+    }
     let words = args.from(0);
     let spec = spec_of(&words);
     let name = spec.map_or("", |spec| spec.name);
@@ -124,16 +128,6 @@ pub(super) fn of_command<'a>(args: &Args<'a>) -> Vec<Change<'a>> {
         ("select", &[db]) => vec![Change::Select(number(db))],
         ("flushall" | "flushdb" | "swapdb", _) => vec![Change::All],
         ("function", _) => vec![Change::Definitions],
-        // Redis tells its replicas of indexes in commands of its own. Only a drop can delete keys.
-        _ if is_search(words[0], b"") => {
-            // The older FT.DROP deletes the documents by default. FT.DROPINDEX deletes them only with DD (Redis' manual),
-            // and Redis then replicates an UNLINK for each key (RediSearch pull request 11095).
-            let may_delete = match is_search(words[0], b"DROPINDEX") {
-                true => words.iter().skip(2).any(|word| word.eq_ignore_ascii_case(b"DD")),
-                false => is_search(words[0], b"DROP"),
-            };
-            [Change::Definitions].into_iter().chain(may_delete.then_some(Change::All)).collect()
-        }
         ("del" | "unlink", keys) => {
             keys.iter().map(|key| write(Kind::Remove, &[b"UNLINK", key])).collect()
         }
@@ -170,16 +164,6 @@ pub(super) fn of_command<'a>(args: &Args<'a>) -> Vec<Change<'a>> {
         ("eval" | "evalsha", _) => [Change::Script].into_iter().chain(values(spec, args)).collect(),
         _ => as_it_comes(spec, &words).map_or_else(|| values(spec, args), |change| vec![change]),
     }
-}
-
-/// Whether a command's name begins with `FT.` and then with `start`. Ignores a leading underscore of each part, as in `_FT._DROP`.
-fn is_search(name: &[u8], start: &[u8]) -> bool {
-    fn after<'n>(name: &'n [u8], start: &[u8]) -> Option<&'n [u8]> {
-        let (first, rest) =
-            name.strip_prefix(b"_").unwrap_or(name).split_at_checked(start.len())?;
-        first.eq_ignore_ascii_case(start).then_some(rest)
-    }
-    after(name, b"FT.").and_then(|rest| after(rest, start)).is_some()
 }
 
 /// `words`: `pmessage`, the pattern, `__keyevent@<db>__:<event>`, and the key. Also returns the name of the event.

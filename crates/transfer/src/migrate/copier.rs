@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use base::UnixMs;
 use base::clock::unix_ms;
+use image::admit::Gates;
 
 use super::backlog::Backlog;
 use super::read::{self, Found, SizedKey, shortened};
@@ -66,9 +67,11 @@ pub(super) struct Compared {
 pub(super) struct Copier {
     pub(super) from: Side,
     pub(super) to: Side,
-    /// A large value is built under another name, so that an interruption leaves the former value. The ACL of an old
-    /// server may forbid that name.
-    uses_drafts: bool,
+    /// Only then a large value is built under another name, so that an interruption leaves the former value. The ACL of an
+    /// old server may forbid that name.
+    writes_instance: bool,
+    /// The gates of the instance when it got the keys of the old server.
+    pub(super) gates: Gates,
     pub(super) skips_unknown_types: bool,
     /// Each written key is read and compared.
     pub(super) reads_back: bool,
@@ -83,7 +86,7 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    pub(super) fn new(from: Side, to: Side, uses_drafts: bool) -> Copier {
+    pub(super) fn new(from: Side, to: Side, writes_instance: bool) -> Copier {
         let (failed, last_reason, resting) = Default::default();
         Copier {
             from,
@@ -94,7 +97,8 @@ impl Copier {
             copied: 0,
             failed,
             last_reason,
-            uses_drafts,
+            writes_instance,
+            gates: Gates::OPEN,
             resting,
         }
     }
@@ -151,7 +155,13 @@ impl Copier {
         }
         if mode != Mode::Copy {
             let (mut differing, mut overwritten, rigor) = (Vec::new(), Vec::new(), self.rigor);
+            let spares = self.skips_unknown_types && !self.writes_instance;
+            let gates = if spares { self.gates } else { Gates::OPEN };
             self.each_copy(db, &wanted, |(sized, original), copy| {
+                // The old server has the only copy of a key that was left out.
+                if original.is_none() && copy.unfit(gates).is_some() {
+                    return;
+                }
                 let found = difference(original, &copy, rigor);
                 match found {
                     Some(found) => compared.differing.push(((db, sized.key.to_vec()), found)),
@@ -182,10 +192,9 @@ impl Copier {
         key: &Key,
         found: &'f Found,
     ) -> Option<Option<&'f Item>> {
-        let why = match found {
-            Found::Value(item) => return Some(item.as_ref()),
-            Found::Torn => return None,
-            Found::UnknownType(kind) if self.skips_unknown_types => {
+        let gates = if self.writes_instance { self.gates } else { Gates::OPEN };
+        let why = match (found.unfit(gates), found) {
+            (Some((kind, _)), _) if self.skips_unknown_types => {
                 if backlog.skipped.len() < SKIPPED_COUNT_MAX
                     && backlog.skipped.insert((key.clone(), kind.clone()))
                 {
@@ -193,8 +202,10 @@ impl Copier {
                 }
                 return Some(None);
             }
-            Found::UnknownType(kind) => format!("Pollux lacks the type {kind}"),
-            Found::Refused(why) => why.clone(),
+            (Some((_, why)), _) => why,
+            (None, Found::Value(item)) => return Some(item.as_ref()),
+            (None, Found::Refused(why)) => why.clone(),
+            (None, _) => return None,
         };
         self.fail(backlog, key.clone(), &why);
         None
@@ -247,7 +258,7 @@ impl Copier {
         for &(SizedKey { key, bytes: size }, item) in items {
             let (mut words, mut bytes) = (Vec::new(), 0);
             let draft = item
-                .filter(|_| self.uses_drafts && self.to.room.is_large(size))
+                .filter(|_| self.writes_instance && self.to.room.is_large(size))
                 .map(|_| draft_name(self.to.grouping.slot_of(key)));
             for command in commands(key, draft.as_deref(), item, self.to.version) {
                 if bytes >= TRANSACTION_BYTES.min(self.to.room.batch_bytes()) {
@@ -322,7 +333,7 @@ fn difference(original: Option<&Item>, copy: &Found, rigor: Rigor) -> Option<Dif
     match copy {
         Found::Value(copy) => Difference::of(original, copy.as_ref(), unix_ms(), rigor),
         // The old server keeps the keys that the instance could not take.
-        Found::UnknownType(_) | Found::Refused(_) | Found::Torn => {
+        Found::UnknownType(_) | Found::Unfit(_) | Found::Refused(_) | Found::Torn => {
             original.map(|_| Difference::Type)
         }
     }

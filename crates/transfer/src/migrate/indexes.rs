@@ -8,7 +8,7 @@
 //! - An index that the instance already has with the same definition may be a copy from before a restart, or another application's.
 //!   So that index is kept as it is, and only its aliases follow the old server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::KeyFilter;
 use remote::Info;
@@ -38,11 +38,13 @@ type Place = (u16, Vec<u8>);
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     /// The words of FT.CREATE after the name, or the reason why the instance cannot have the index.
-    definitions: BTreeMap<Place, Result<Words, String>>,
+    pub(super) definitions: BTreeMap<Place, Result<Words, String>>,
     /// The name of the index of each alias.
-    aliases: BTreeMap<Place, Vec<u8>>,
+    pub(super) aliases: BTreeMap<Place, Vec<u8>>,
     /// The server has no FT.ALIASLIST.
-    hides_aliases: bool,
+    pub(super) hides_aliases: bool,
+    /// The user has no right for `FT._LIST`.
+    pub(super) is_refused: bool,
 }
 
 /// Remembers which indexes and aliases of the instance are copies. This value outlives a session.
@@ -181,14 +183,28 @@ fn call(master: &mut Master, words: &[&[u8]]) -> Result<Response, String> {
 
 /// The indexes of the first master that has slots.
 pub(super) fn list(side: &mut Side, filter: &KeyFilter) -> Result<Listing, String> {
-    let (mut dbs, mut all) = (side.dbs(), Listing::default());
+    let dbs = side.dbs();
+    let master = side.masters.iter_mut().find(|it| !it.slots.is_empty());
+    master.map_or(Ok(Listing::default()), |master| of_master(master, dbs, filter))
+}
+
+/// The indexes of database 0 and of `dbs`.
+pub(super) fn of_master(
+    master: &mut Master,
+    mut dbs: BTreeSet<u16>,
+    filter: &KeyFilter,
+) -> Result<Listing, String> {
+    let mut all = Listing::default();
     dbs.insert(0);
-    let Some(master) = side.masters.iter_mut().find(|it| !it.slots.is_empty()) else {
-        return Ok(all);
-    };
     for db in dbs.into_iter().filter(|db| filter.has_db(*db)) {
-        master.select(db)?;
-        let names = match call(master, &[b"FT._LIST"])? {
+        match master.select(db) {
+            Ok(true) => {}
+            Err(why) if !why.contains("NOPERM") => return Err(why),
+            Ok(false) | Err(_) => break,
+        }
+        let reply = call(master, &[b"FT._LIST"])?;
+        all.is_refused = matches!(&reply, Response::Error(why) if why.starts_with("NOPERM"));
+        let names = match reply {
             Response::Array(names) => names,
             Response::Error(why) if is_passing(&why) => return Err(at(&master.address)(why)),
             Response::Error(why) if has_search(master) => {
@@ -233,7 +249,7 @@ fn has_search(master: &Master) -> bool {
 
 impl Listing {
     /// Compares schemas, because Redis and Pollux show different defaults in FT.INFO.
-    fn has_index(&self, place: &Place, words: &Words) -> bool {
+    pub(super) fn has_index(&self, place: &Place, words: &Words) -> bool {
         let Some(Ok(own)) = self.definitions.get(place) else { return false };
         schema(own).is_ok_and(|own| schema(words) == Ok(own))
     }

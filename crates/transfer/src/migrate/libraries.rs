@@ -2,7 +2,8 @@
 //!
 //! Invariants
 //! - A library that cannot be loaded is left out. Only a lost connection is an error.
-//! - A library is removed only if a library of the sending side needs the name of one of its functions.
+//! - A library is removed only if it is a copy whose original is gone, or if a library of the sending side needs the name of
+//!   one of its functions.
 //! - With a filter, other applications use the instance too. Their libraries are neither replaced nor removed.
 
 use std::collections::BTreeSet;
@@ -19,7 +20,7 @@ const COPIED_COUNT_MAX: usize = 10_000;
 #[derive(Debug)]
 pub(super) struct Library {
     pub(super) name: String,
-    code: Vec<u8>,
+    pub(super) code: Vec<u8>,
     /// In lower case, because Redis ignores the case of these names.
     functions: BTreeSet<String>,
 }
@@ -37,26 +38,36 @@ impl Library {
 pub(super) struct Libraries {
     /// The names of the libraries that were equal on both sides once.
     copied: BTreeSet<String>,
+    /// Those of them that this process has loaded. Another application may own the others.
+    loaded: BTreeSet<String>,
 }
 
 impl Libraries {
-    /// Loads each library on the masters that lack it.
+    /// Loads each library on the masters that lack it, and removes the copies of deleted libraries.
     pub(super) fn copy(
         &mut self,
         from: &mut Side,
         to: &mut Side,
         filter: &KeyFilter,
     ) -> Result<(), String> {
-        let wanted = list(from)?;
+        let Some(wanted) = list(from)? else { return Ok(()) };
+        let is_gone = |name: &String| wanted.iter().all(|it| it.name != *name);
         for master in &mut to.masters {
-            let mut present = of_master(master)?;
+            for name in self.loaded.iter().filter(|name| is_gone(name)) {
+                master
+                    .connection
+                    .call(&["FUNCTION", "DELETE", name])
+                    .map_err(at(&master.address))?;
+            }
+            let mut present = of_master(master)?.unwrap_or_default();
             for library in &wanted {
                 let rivals = Vec::from_iter(present.iter().filter(|it| it.conflicts_with(library)));
                 let own =
                     rivals.iter().find(|it| !filter.is_all() && !self.copied.contains(&it.name));
+                let is_there = present.iter().any(|it| it.code == library.code);
                 let refusal = match own {
                     Some(own) => Some(format!("the instance keeps its own library {}", own.name)),
-                    None if present.iter().any(|it| it.code == library.code) => None,
+                    None if is_there => None,
                     None => replace(master, &rivals, library)?,
                 };
                 if let Some(why) = refusal {
@@ -66,9 +77,11 @@ impl Libraries {
                 present.retain(|it| !it.conflicts_with(library));
                 if self.copied.len() < COPIED_COUNT_MAX {
                     self.copied.insert(library.name.clone());
+                    self.loaded.extend((!is_there).then(|| library.name.clone()));
                 }
             }
         }
+        self.loaded.retain(|name| !is_gone(name));
         Ok(())
     }
 }
@@ -98,21 +111,16 @@ fn replace(
     Ok(refusal)
 }
 
-/// The code of the libraries in [`list`].
-pub(super) fn of_side(side: &mut Side) -> Result<BTreeSet<Vec<u8>>, String> {
-    Ok(list(side)?.into_iter().map(|library| library.code).collect())
-}
-
 /// The libraries of the first master that has slots.
-pub(super) fn list(side: &mut Side) -> Result<Vec<Library>, String> {
-    side.masters.iter_mut().find(|it| !it.slots.is_empty()).map_or(Ok(Vec::new()), of_master)
+pub(super) fn list(side: &mut Side) -> Result<Option<Vec<Library>>, String> {
+    side.masters.iter_mut().find(|it| !it.slots.is_empty()).map_or(Ok(None), of_master)
 }
 
-pub(super) fn of_master(master: &mut Master) -> Result<Vec<Library>, String> {
+/// `None`: the server does not list libraries. Redis before 7 has none.
+pub(super) fn of_master(master: &mut Master) -> Result<Option<Vec<Library>>, String> {
     let reply =
         master.connection.call(&["FUNCTION", "LIST", "WITHCODE"]).map_err(at(&master.address))?;
-    // Redis before 7 has no functions.
-    let Response::Array(libraries) = reply else { return Ok(Vec::new()) };
+    let Response::Array(libraries) = reply else { return Ok(None) };
     let text = |item: &Response, field| {
         Some(String::from_utf8_lossy(item.get(field)?.as_bytes()?).into_owned())
     };
@@ -125,5 +133,5 @@ pub(super) fn of_master(master: &mut Master) -> Result<Vec<Library>, String> {
             functions: functions.map(|name| name.to_ascii_lowercase()).collect(),
         })
     };
-    Ok(libraries.iter().filter_map(library).collect())
+    Ok(Some(libraries.iter().filter_map(library).collect()))
 }

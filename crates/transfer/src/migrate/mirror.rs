@@ -7,7 +7,9 @@
 
 use api::IN_SNAPSHOT;
 use catalog::Args;
+use image::admit::Refusal;
 use remote::Connection;
+use wire::rdb::RdbError;
 use wire::rdb::load::{Entry, Event, Value};
 use wire::resp::response::{Response, encode_command};
 
@@ -20,6 +22,7 @@ use super::value::{Item, commands};
 
 /// A snapshot is sent in batches of about this size.
 const BATCH_BYTES: usize = 256 << 10;
+pub(super) const UNLOADABLE: &str = "the image cannot be loaded";
 const INSTANCE: &str = "the master of the instance";
 
 #[derive(Debug)]
@@ -79,7 +82,13 @@ impl Mirror {
                 self.strings.0.extend(pair);
             }
             (value, _) => {
-                let item = Item::of_value(value, expire);
+                let item = match Item::of_value(value, expire) {
+                    Err(Refusal::Unfit(what)) => {
+                        let key = String::from_utf8_lossy(&key).into_owned();
+                        return Err(format!("{UNLOADABLE}: {}", RdbError::Key { key, what }));
+                    }
+                    item => item.ok(),
+                };
                 for words in commands(&key, None, item.as_ref(), INSTANCE_VERSION) {
                     self.put(&words);
                     self.send_if_full()?;
@@ -119,6 +128,19 @@ impl Mirror {
         if state.compares_removals || !state.watched.is_empty() {
             note_changes(args, state);
         }
+    }
+
+    /// Runs commands, each in its database, between two commands of the stream.
+    pub(super) fn insert(&mut self, commands: &[(u16, Command)]) -> Result<(), String> {
+        for (db, words) in commands {
+            if self.batch.is_empty() {
+                self.put(&["REPLCONF", "POSITION", ""]);
+            }
+            self.select(*db);
+            self.put(words);
+            self.select(self.position.db.unwrap_or(0));
+        }
+        self.finish()
     }
 
     /// Returns when the instance has run all complete commands.

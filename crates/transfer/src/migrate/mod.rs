@@ -24,6 +24,7 @@ mod backlog;
 mod changes;
 mod context;
 mod copier;
+mod definitions;
 mod feed;
 mod fence;
 mod indexes;
@@ -43,7 +44,9 @@ mod snapshot;
 mod source;
 mod survey;
 mod value;
+mod writes;
 
+pub(crate) use definitions::restore_definitions;
 pub use process::run_migration;
 pub(crate) use survey::survey;
 

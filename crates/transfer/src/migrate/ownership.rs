@@ -11,14 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{KeyFilter, MigrationOrder};
 use base::UnixMs;
 use base::clock::unix_ms;
-use catalog::Flag;
 use remote::{Info, fence};
 use serde::{Deserialize, Serialize};
 use wire::resp::response::Response;
 
-use super::read;
 use super::scan::{self, BATCH_KEYS};
 use super::side::{MARK, Master, Side, command};
+use super::{read, writes};
 
 /// Ends the reason of a pause during which `verify` still compares the keys.
 pub(super) const FOREIGN_WRITES: &str = "takes writes from other clients";
@@ -170,16 +169,12 @@ fn is_younger(info: &Info, than: UnixMs) -> bool {
 /// The write commands that a process has run, less those that the migration has marked as its own. Only other clients raise
 /// this number. `None`: the server does not tell.
 fn foreign_writes(master: &mut Master) -> Result<Option<i64>, String> {
-    let text = master.connection.ask_if_allowed(&["INFO", "commandstats"])?.unwrap_or_default();
-    let statistics = Info::from(text.concat());
-    let calls = statistics.fields().filter_map(|(name, value)| {
-        let spec = catalog::find_full(name.strip_prefix("cmdstat_")?.as_bytes())?;
-        let calls = Info::part(value, "calls")?.parse::<i64>().ok()?;
-        Some(match spec.name {
-            "echo" => calls.saturating_neg(),
-            // These commands move keys within a cluster.
-            "migrate" | "restore-asking" => 0,
-            _ => calls * i64::from(spec.has(Flag::Write)),
+    let statistics = writes::statistics(master)?;
+    let calls = writes::calls(&statistics).filter_map(|(spec, calls)| {
+        Some(if spec?.name == "echo" {
+            calls.saturating_neg()
+        } else {
+            calls * i64::from(writes::is_write(spec?))
         })
     });
     Ok(calls.reduce(i64::saturating_add))

@@ -57,6 +57,7 @@ fn needs_new_session(former: &MigrationWork, next: &MigrationWork) -> bool {
     let masters =
         [former, next].map(|it| Vec::from_iter(it.masters.iter().map(|it| (&it.node, it.epoch))));
     former.ticket != next.ticket
+        || former.server != next.server
         || former.options != next.options
         || masters[0] != masters[1]
         || former.goal == MigrationGoal::Drain && former.number != next.number

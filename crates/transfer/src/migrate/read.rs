@@ -1,7 +1,9 @@
 //! Reads the present values of keys, in requests that fit the [`Room`] of the server.
 
+use api::{CANNOT_HOLD, LACKS_TYPE};
 use base::UnixMs;
 use base::clock::unix_ms;
+use image::admit::Gates;
 use wire::resp::response::Response;
 
 use super::room::Room;
@@ -20,9 +22,25 @@ pub(super) enum Found {
     Value(Option<Item>),
     /// The name of a type that Pollux lacks.
     UnknownType(String),
+    /// Describes a document or a filter that Pollux cannot hold.
+    Unfit(String),
     Refused(String),
     /// The key has changed between its parts, which do not fit together.
     Torn,
+}
+
+impl Found {
+    /// For a value that the instance cannot hold: what it is, and the reason of a failure.
+    pub(super) fn unfit(&self, gates: Gates) -> Option<(String, String)> {
+        let (start, what) = match self {
+            Found::Value(item) => (CANNOT_HOLD, item.as_ref()?.refusal(gates)?),
+            Found::UnknownType(kind) => (LACKS_TYPE, kind.clone()),
+            Found::Unfit(what) => (CANNOT_HOLD, what.clone()),
+            Found::Refused(_) | Found::Torn => return None,
+        };
+        let why = format!("{start} {what}");
+        Some((what, why))
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +55,10 @@ pub(super) fn is_known(kind: &[u8]) -> bool {
         kind,
         b"string" | b"list" | b"set" | b"zset" | b"hash" | b"stream" | b"ReJSON-RL" | b"MBbloom--"
     )
+}
+
+pub(super) fn unknown(kind: &[u8]) -> Found {
+    Found::UnknownType(format!("{:.40}", kind.escape_ascii().to_string()))
 }
 
 pub(super) fn sizes<'k>(
@@ -146,8 +168,9 @@ pub(super) fn in_parts(side: &mut Side, key: &[u8]) -> Result<Found, String> {
         Ok::<_, String>(replies.remove(0))
     };
     let found = match Fetched::read(&mut call, kind, key, part_bytes)? {
+        Some(Fetched { unfit: Some(what), .. }) => Found::Unfit(what),
         Some(fetched) => Found::Value(Item::of_parts(fetched, deadline)),
-        None => Found::UnknownType(format!("{:.40}", kind.escape_ascii().to_string())),
+        None => unknown(kind),
     };
     Ok(refused.unwrap_or(found))
 }

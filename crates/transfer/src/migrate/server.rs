@@ -1,9 +1,11 @@
 //! Finds the masters of the old server, and connects to them.
 
+use std::collections::BTreeMap;
+use std::net::ToSocketAddrs as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{OldServer, ServerTls};
+use api::{LOGIN_REFUSED, OldServer, ServerTls};
 use base::SlotSet;
 use net::{TlsConnector, TlsError, TlsOptions};
 use remote::{ClusterNode, Connection, Info, Login, Signals, host_seen_from};
@@ -18,6 +20,8 @@ pub(super) const ANSWER: Duration = Duration::from_secs(30);
 /// The longest chain of replicas.
 const CHAIN_COUNT_MAX: usize = 8;
 const MASTERS_COUNT_MAX: usize = 1024;
+/// The reply of CLUSTER SLOTS: ranges, a range, a node, its other names.
+const SLOTS_DEPTH_MAX: usize = 4;
 
 /// The nodes of the old server, each as `host:port`.
 #[derive(Clone, Debug, Default)]
@@ -65,7 +69,13 @@ impl Server {
         let open = || {
             let login = self.login(address)?;
             let mut connection = login.connect(&self.signals)?;
-            match login.log_in(&mut connection, "the server refuses the login") {
+            let mut logged_in = login.log_in(&mut connection, LOGIN_REFUSED);
+            // The single word of `redis://WORD@host` may be the password of the default user.
+            if logged_in.is_err() && login.user == login.password {
+                logged_in = Login { user: String::new(), ..login.clone() }
+                    .log_in(&mut connection, LOGIN_REFUSED);
+            }
+            match logged_in {
                 // For a server without a password, the single word of `rediss://NAME@host` is a user.
                 Err(why) if login.tls.is_some() && why.contains("without any password") => {}
                 logged_in => logged_in?,
@@ -86,7 +96,7 @@ impl Server {
         }
         let mut connection = login.connect(&self.signals)?;
         if connection.say(&["PING"])?.starts_with("-NOAUTH") {
-            login.log_in(&mut connection, "the server refuses the login")?;
+            login.log_in(&mut connection, LOGIN_REFUSED)?;
         }
         Ok(connection)
     }
@@ -149,7 +159,10 @@ impl Server {
             let info = connection.info().map_err(at(&address))?;
             if info.is_cluster() {
                 let nodes = connection.ask(&["CLUSTER", "NODES"]).map_err(at(&address))?;
-                return cluster(&address, &nodes.concat()).map_err(at(&address));
+                connection.data_limits.depth_max = SLOTS_DEPTH_MAX;
+                let slots = connection.call(&["CLUSTER", "SLOTS"]).map_err(at(&address))?;
+                let resolves = |host: &str| (host, 0).to_socket_addrs().is_ok();
+                return cluster(&address, &nodes.concat(), &slots, resolves).map_err(at(&address));
             }
             // From this host, the address that a replica names may be that of another server.
             if history.is_some() && history.as_deref() != info.field("master_replid") {
@@ -194,10 +207,43 @@ pub(super) fn replicas(master: &str, info: &Info) -> Vec<String> {
     info.fields().filter(|(name, _)| name.starts_with("slave")).filter_map(address).collect()
 }
 
-fn cluster(reporter: &str, nodes: &str) -> Result<Layout, String> {
+/// The host and the port that CLUSTER SLOTS gives to clients, by the ID of the node. An empty host is that of the reporter.
+fn endpoints(slots: &Response) -> BTreeMap<&str, (&str, u16)> {
+    fn items(reply: &Response) -> &[Response] {
+        if let Response::Array(items) = reply { items } else { &[] }
+    }
+    fn endpoint(node: &Response) -> Option<(&str, (&str, u16))> {
+        let [host, Response::Integer(port), id, ..] = items(node) else { return None };
+        let [host, id] =
+            [host, id].map(|it| str::from_utf8(it.as_bytes().unwrap_or_default()).ok());
+        // A question mark stands for a name that was not announced.
+        Some((id?, (host.filter(|it| *it != "?")?, u16::try_from(*port).ok()?)))
+    }
+    items(slots).iter().flat_map(items).filter_map(endpoint).collect()
+}
+
+/// Uses the addresses that clients use, unless this host cannot resolve the announced names.
+fn cluster(
+    reporter: &str,
+    nodes: &str,
+    slots: &Response,
+    resolves: impl Fn(&str) -> bool,
+) -> Result<Layout, String> {
     let mut layout = Layout { is_cluster: true, ..Layout::default() };
-    for node in ClusterNode::parse_all(nodes) {
-        let address = address_seen_from(reporter, node.host, node.port);
+    let (nodes, mut endpoints) = (ClusterNode::parse_all(nodes), endpoints(slots));
+    let is_named = |node: &&ClusterNode<'_>| {
+        endpoints.get(node.id).is_some_and(|(host, _)| !host.is_empty() && *host == node.hostname)
+    };
+    let uses_names = nodes.iter().find(is_named).map(|node| resolves(node.hostname));
+    if uses_names == Some(false) {
+        endpoints.clear();
+    }
+    for node in nodes {
+        // CLUSTER SLOTS lacks the nodes that serve no slot.
+        let name = Some(node.hostname).filter(|it| uses_names == Some(true) && !it.is_empty());
+        let (host, port) =
+            endpoints.get(node.id).copied().unwrap_or((name.unwrap_or(node.host), node.port));
+        let address = address_seen_from(reporter, host, port);
         let is_down = ["fail", "fail?", "noaddr", "handshake"].iter().any(|it| node.has_flag(it));
         match node.has_flag("master") {
             _ if is_down && node.slots.is_empty() => {
@@ -239,4 +285,28 @@ fn connector(tls: &ServerTls) -> Result<TlsConnector, String> {
         .with_safe_default_protocol_versions()
         .and_then(|rules| rules.with_platform_verifier());
     Ok(rules.map_err(|error| error.to_string())?.with_no_client_auth().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_nodes_of_a_cluster_have_the_addresses_that_clients_use() {
+        let nodes = "a 10.0.0.1:7000@1,one master - 0 0 1 connected 0-16383\n\
+                     b 10.0.0.2:7000@1,two master - 0 0 1 connected";
+        let text = |text: &str| Response::Bulk(text.into());
+        for (endpoint, resolves, expect) in [
+            (text("one"), true, ["one:7001", "two:7000"]),
+            (text("one"), false, ["10.0.0.1:7000", "10.0.0.2:7000"]),
+            (text("10.0.0.1"), true, ["10.0.0.1:7001", "10.0.0.2:7000"]),
+            (text("?"), true, ["10.0.0.1:7000", "10.0.0.2:7000"]),
+            (Response::Null, true, ["10.0.0.2:7000", "seed:7001"]),
+        ] {
+            let node = Response::Array(vec![endpoint, Response::Integer(7001), text("a")]);
+            let range = Response::Array(vec![Response::Integer(0), Response::Integer(16383), node]);
+            let layout = cluster("seed:1", nodes, &Response::Array(vec![range]), |_| resolves);
+            assert_eq!(Vec::from_iter(layout.unwrap().masters.into_iter().map(|it| it.0)), expect);
+        }
+    }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use api::{KeyComparison, KeyList, MigrationGoal, MigrationOrder};
+use api::{KeyComparison, KeyFilter, KeyList, MigrationGoal, MigrationOrder};
 use base::UnixMs;
 use remote::{Info, Signals};
 use wire::resp::response::Response;
@@ -33,7 +33,8 @@ use super::side::Master;
 use super::snapshot::Snapshots;
 use super::source::Link;
 use super::value::Difference;
-use super::{Halt, Key, aside, indexes, libraries};
+use super::writes::WriteCounts;
+use super::{Halt, Key, aside, definitions, indexes};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Writers that a user has stopped must be silent for this long.
@@ -141,8 +142,10 @@ impl<'s, 'o> Session<'s, 'o> {
         match (self.context.work.import, goal) {
             (Some(ending), _) => self.import(ending)?,
             (None, MigrationGoal::Follow) => self.settle()?,
-            (None, MigrationGoal::Verify) => self.compare(false)?,
-            (None, MigrationGoal::Repair) => self.compare(true)?,
+            (None, MigrationGoal::Verify | MigrationGoal::Repair) => {
+                self.compare(goal == MigrationGoal::Repair)?;
+                self.compare_definitions()?;
+            }
             (None, MigrationGoal::Prepare) => self.prepare()?,
             (None, MigrationGoal::Drain) => self.drain()?,
         }
@@ -186,7 +189,7 @@ impl<'s, 'o> Session<'s, 'o> {
 
     /// Follows the old server until the instance can answer queries. The writers still run.
     fn await_indexes(&mut self) -> Result<(), Halt> {
-        self.context.copy_definitions(&mut self.copier.from, &mut self.copier.to)?;
+        self.copy_definitions()?;
         while indexes::are_building(&mut self.copier.to)? {
             self.context.progress.warning = Some("search indexes are being built".to_owned());
             if !self.step()? {
@@ -207,31 +210,23 @@ impl<'s, 'o> Session<'s, 'o> {
             self.copier.from.masters.iter_mut().try_for_each(super::fence::check_scripts)?;
         }
         let is_fenced = fence == Some(true) || self.is_writer_fenced();
+        let has_writers = !is_cut_over && !is_fenced;
         loop {
+            let counts = has_writers.then(|| self.write_counts()).transpose()?;
             self.settle()?;
             if self.backlog.is_inexact || !self.is_proven || self.do_counts_differ()? {
                 self.compare(true)?;
             }
-            if !is_cut_over && !is_fenced {
+            if has_writers {
                 thread::sleep(QUIET);
             }
-            if self.is_quiet()? {
+            if self.is_quiet()? && counts.map_or(Ok(true), |counts| self.was_silent(&counts))? {
                 break;
             }
             self.context.progress.warning = Some("clients still write".to_owned());
             self.look()?;
         }
-        self.context.progress.warning = None;
-        let Copier { from, to, .. } = &mut self.copier;
-        if !is_cut_over {
-            self.context.progress.warning = self.context.copy_definitions(from, to)?;
-        }
-        if !libraries::of_side(from)?.is_subset(&libraries::of_side(to)?) {
-            let side = if is_cut_over { "old server" } else { "instance" };
-            self.context.progress.warning = Some(format!(
-                "the {side} lacks libraries of functions that the other side has: load them there"
-            ));
-        }
+        self.context.progress.warning = self.compare_definitions()?;
         // A failover of the receiving side must not lose the last changes.
         for index in 0..self.copier.to.masters.len() {
             while !self.have_replicas_caught_up(index)? {
@@ -239,6 +234,59 @@ impl<'s, 'o> Session<'s, 'o> {
             }
         }
         Ok(self.mark_turn()?)
+    }
+
+    /// The counts of each master of the old server. The source of an import may be a replica of that master.
+    fn write_counts(&mut self) -> Result<Vec<WriteCounts>, String> {
+        let masters =
+            self.writer.as_mut().map_or(&mut self.copier.from.masters[..], std::slice::from_mut);
+        masters.iter_mut().map(WriteCounts::read).collect()
+    }
+
+    /// Whether the selected keys are proven to be as they were when the old server had the counts `former`.
+    fn was_silent(&mut self, former: &[WriteCounts]) -> Result<bool, Halt> {
+        let counts = self.write_counts()?;
+        if counts.iter().zip(former).all(|(now, former)| now.prove_silence(*former)) {
+            return Ok(true);
+        }
+        if self.order().options.filter.is_all() && counts.iter().all(|it| it.are_shown()) {
+            return Ok(false);
+        }
+        // The counts may be those of other applications. A replication stream has every write, but events may not.
+        if !self.backlog.is_inexact {
+            return Ok(true);
+        }
+        let first = std::mem::take(&mut self.context.progress.comparison);
+        self.compare(true)?;
+        let second = std::mem::replace(&mut self.context.progress.comparison, first);
+        Ok(second.differing.count == 0 && self.is_quiet()?)
+    }
+
+    /// Copies the libraries, indexes and aliases to the instance. Returns a warning if an index is left out.
+    fn copy_definitions(&mut self) -> Result<Option<String>, String> {
+        let is_cut_over = self.order().is_cut_over;
+        let Copier { from, to, .. } = &mut self.copier;
+        match &mut self.mirror {
+            // The stream has each change, and the snapshot has the libraries. Only the indexes from before are missing.
+            Some(mirror) => {
+                let differences = definitions::compare(from, to, &KeyFilter::default())?;
+                mirror.insert(&definitions::additions(&differences)).map(|()| None)
+            }
+            None if is_cut_over || self.replayer.is_off => Ok(None),
+            None => self.context.copy_definitions(from, to),
+        }
+    }
+
+    /// As [`Session::copy_definitions`], and reports the differences that are left.
+    fn compare_definitions(&mut self) -> Result<Option<String>, String> {
+        let warning = self.copy_definitions()?;
+        let (order, Copier { from, to, .. }) = (&self.context.work.order, &mut self.copier);
+        let side = if order.is_cut_over { "old server" } else { "instance" };
+        let found =
+            definitions::describe(&definitions::compare(from, to, &order.options.filter)?, side);
+        self.context.source.values.iter_mut().for_each(|it| it.definitions.clone_from(&found));
+        self.context.progress.comparison.definitions = found;
+        Ok(warning)
     }
 
     /// Settles once more. Returns whether no client has written since the last time.
@@ -366,6 +414,12 @@ impl<'s, 'o> Session<'s, 'o> {
         let (order, Copier { from, to, .. }) = (&self.context.work.order, &mut self.copier);
         from.refresh()?;
         to.refresh()?;
+        if !order.is_cut_over
+            && self.mirror.is_none()
+            && self.backlog.closed_gates != Some(to.closed_gates()?)
+        {
+            return Err("the instance takes other types of values than before".to_owned());
+        }
         self.replayer.observe(from, to);
         let old = if order.is_cut_over { &mut *to } else { &mut *from };
         let acquaintance = &mut self.backlog.acquaintance;

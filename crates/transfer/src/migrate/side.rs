@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use base::Grouping;
+use image::admit::Gates;
 use remote::{Info, Signals};
 use wire::resp::response::Response;
 
@@ -146,6 +147,18 @@ impl Side {
         let text = self.masters.iter().find_map(|it| grouping(&it.info));
         self.grouping = text.and_then(|it| Grouping::parse(it.as_bytes())).unwrap_or_default();
         Ok(())
+    }
+
+    /// The parameters of [`Gates`] that a master of the instance has off, or does not know.
+    pub(super) fn closed_gates(&mut self) -> Result<BTreeSet<String>, String> {
+        let mut closed = BTreeSet::new();
+        for Master { address, connection, .. } in &mut self.masters {
+            let words = connection.ask(&["CONFIG", "GET", "enable-*"]).map_err(at(address))?;
+            let is_on =
+                |name: &str| words.as_chunks().0.iter().any(|[it, on]| it == name && on == "yes");
+            closed.extend(Gates::PARAMETERS.into_iter().filter(|it| !is_on(it)).map(str::to_owned));
+        }
+        Ok(closed)
     }
 
     pub(super) fn sum(&self, of: impl Fn(&Info) -> u64) -> u64 {

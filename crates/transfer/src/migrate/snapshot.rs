@@ -93,7 +93,7 @@ fn write(feed: usize, entry: Entry, out: &mut Replay<'_>) -> Result<(), String> 
         let words = vec!["SET".into(), key, text, "PXAT".into(), at.0.to_string().into()];
         return out.load(db, write(words));
     }
-    let Some(item) = Item::of_value(value, expire) else {
+    let Ok(item) = Item::of_value(value, expire) else {
         out.copy_later(db, &key);
         return Ok(());
     };

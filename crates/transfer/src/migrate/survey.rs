@@ -2,6 +2,8 @@
 
 mod cost;
 mod omissions;
+mod settings;
+mod values;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use base::patterns;
 use remote::{Connection, Info, fence};
 use wire::resp::response::Response;
 
+use super::definitions::{self, Difference};
 use super::feed::{EVENTS_PATTERN, EVENTS_SETTING};
 use super::read::{shortened, time_of};
 use super::server::{Server, address_seen_from, at};
@@ -26,23 +29,6 @@ const BACKLOG_BYTES_MIN: u64 = 16 << 20;
 const NAMED_COUNT_MAX: usize = 20;
 /// The search for selected keys ends after this many pages of SCAN.
 const SEARCHED_PAGES_MAX: usize = 400;
-/// The parameters that describe the behaviour which applications see. The others describe the old machine.
-const PARAMETERS: [&str; 14] = [
-    "databases",
-    "maxmemory-policy",
-    "maxmemory-samples",
-    "lfu-*",
-    "timeout",
-    EVENTS_SETTING,
-    "lua-time-limit",
-    "proto-max-bulk-len",
-    "slowlog-*",
-    "*-max-listpack-*",
-    "*-max-ziplist-*",
-    "set-max-intset-entries",
-    "stream-node-max-*",
-    "hll-sparse-max-bytes",
-];
 
 /// `instance` has no masters if the instance is still to be created.
 pub(crate) fn survey(
@@ -78,8 +64,14 @@ pub(crate) fn survey(
         check_use(master, &mut survey.plan.warnings).map_err(at(&address))?;
     }
     survey.plan.warnings.extend(check_selection(&mut side, &options.filter)?);
-    survey.plan.warnings.extend(indexes::list(&mut side, &options.filter)?.warnings());
-    read_settings(&mut side.masters[0].connection, &mut survey)?;
+    let search = indexes::list(&mut side, &options.filter)?;
+    survey.plan.warnings.extend(search.warnings());
+    if !search.definitions.is_empty() {
+        let text = "the search indexes of the old server are not copied, because the instance has enable-search off";
+        survey.gated.insert("enable-search".to_owned(), text.to_owned());
+    }
+    values::check(&mut side, options, &mut survey)?;
+    settings::read(&mut side.masters[0], &mut survey)?;
     cost::describe(&mut side, options, &mut survey.plan)?;
     check_instance(instance, &mut side, &options.filter, &mut survey)?;
     for texts in [&mut survey.obstacles, &mut survey.plan.warnings] {
@@ -310,31 +302,13 @@ fn check_use(master: &mut Master, warnings: &mut Vec<String>) -> Result<(), Stri
     Ok(())
 }
 
-fn read_settings(connection: &mut Connection, survey: &mut Survey) -> Result<(), String> {
-    for pattern in PARAMETERS {
-        let words = connection.ask_if_allowed(&["CONFIG", "GET", pattern])?.unwrap_or_default();
-        let pairs = words.as_chunks::<2>().0.iter().cloned().map(<(String, String)>::from);
-        survey.params.extend(
-            pairs.filter(|(name, _)| {
-                base::glob::matches(pattern.as_bytes(), name.as_bytes(), false)
-            }),
-        );
-    }
-    for line in connection.list(&["ACL", "LIST"])? {
-        if let Some((name, rules)) = line.strip_prefix("user ").and_then(|it| it.split_once(' ')) {
-            survey.users.insert(name.to_owned(), rules.to_owned());
-        }
-    }
-    Ok(())
-}
-
 fn check_instance(
     instance: Running<'_>,
     old: &mut Side,
     filter: &KeyFilter,
     survey: &mut Survey,
 ) -> Result<(), String> {
-    let wanted = libraries::list(old)?;
+    let (wanted, mut masters) = (libraries::list(old)?.unwrap_or_default(), Vec::new());
     for node in instance.masters {
         let (mut connection, _) =
             link::connect(node, (instance.cluster, instance.access), &[], &Arc::default())?;
@@ -344,7 +318,7 @@ fn check_instance(
         }
         survey.instance_keys += info.keys();
         let mut master = Master::new(node.node.to_string(), node.slots.clone(), connection);
-        let mut rivals = libraries::of_master(&mut master)?;
+        let mut rivals = libraries::of_master(&mut master)?.unwrap_or_default();
         rivals.retain(|own| wanted.iter().any(|it| it.conflicts_with(own)));
         if !rivals.is_empty() {
             survey.plan.warnings.push(format!(
@@ -361,7 +335,11 @@ fn check_instance(
                 cursor = (next != 0).then_some(next);
             }
         }
+        masters.push(master);
     }
+    let differences = definitions::compare(old, &mut Side::new(masters, &Arc::default())?, filter)?;
+    let own = differences.into_iter().filter(|(_, difference)| *difference == Difference::Extra);
+    survey.own_definitions = definitions::bounded(own.map(|(name, _)| name.to_string()));
     Ok(())
 }
 

@@ -5,7 +5,8 @@ use std::iter::once;
 
 use base::clock::unix_ms;
 use base::{Times, UnixMs};
-use image::{decode, encode};
+use image::admit::{Gates, Refusal, admit};
+use image::encode;
 use store::digest::of_foreign;
 use store::{Body, Hash, Stream, StringRef, Thresholds, Value};
 use wire::rdb::{dump, load};
@@ -32,19 +33,27 @@ pub(super) struct Item {
 impl Item {
     /// `None`: the payload is not understood.
     pub(super) fn of_dump(payload: &[u8], deadline: Option<UnixMs>) -> Option<Item> {
-        Item::of_value(dump::open(payload).ok()?, deadline)
+        Item::of_value(dump::open(payload).ok()?, deadline).ok()
     }
 
-    /// `None`: no key can have this value.
-    pub(super) fn of_value(mut value: load::Value, deadline: Option<UnixMs>) -> Option<Item> {
-        let body = decode::body(&mut value, &Thresholds::default())?.into_owned();
-        Some(Item { contents: Contents::Decoded(body), deadline })
+    pub(super) fn of_value(
+        mut value: load::Value,
+        deadline: Option<UnixMs>,
+    ) -> Result<Item, Refusal> {
+        let body = admit(&mut value, &Thresholds::default(), Gates::OPEN)?.into_owned();
+        Ok(Item { contents: Contents::Decoded(body), deadline })
     }
 
     /// `None`: the key was gone when its parts were read.
     pub(super) fn of_parts(fetched: Fetched, deadline: Option<UnixMs>) -> Option<Item> {
         fetched.value()?;
         Some(Item { contents: Contents::Fetched(Box::new(fetched)), deadline })
+    }
+
+    /// Describes the value if an instance with these gates takes none of its type.
+    pub(super) fn refusal(&self, gates: Gates) -> Option<String> {
+        let Value::Typed(typed) = self.value() else { return None };
+        gates.refusal(typed.data_type())
     }
 
     pub(super) fn may_expire(&self) -> bool {

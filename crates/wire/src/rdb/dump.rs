@@ -9,7 +9,7 @@
 //! Write them with [`Writer::for_dump`](super::save::Writer::for_dump).
 
 use super::load::{Dialect, Value, read_functions, read_value};
-use super::{RdbError, VERSION_OF_VALKEY, VERSION_READ_MAX, crc64};
+use super::{RdbError, VERSION_OF_VALKEY, crc64};
 
 /// Version and checksum.
 const SEAL_BYTES: usize = 10;
@@ -41,12 +41,12 @@ pub fn open_unchecked(payload: &[u8]) -> Result<Value, OpenError> {
     Ok(read_value(&payload[..at], dialect(payload)?)?)
 }
 
-/// Fails if the version of the payload is unknown.
+/// The version only says what the numbers of types mean. New releases raise it also for values whose encoding stays.
 fn dialect(payload: &[u8]) -> Result<Dialect, OpenError> {
     match version(payload) {
-        Some(..=VERSION_READ_MAX) => Ok(Dialect::Redis),
-        Some(VERSION_OF_VALKEY) => Ok(Dialect::Valkey),
-        Some(_) | None => Err(OpenError::Seal),
+        Some(..VERSION_OF_VALKEY) => Ok(Dialect::Redis),
+        Some(_) => Ok(Dialect::Valkey),
+        None => Err(OpenError::Seal),
     }
 }
 
@@ -92,7 +92,11 @@ mod tests {
     }
 
     fn sealed(value: &[u8]) -> Vec<u8> {
-        let mut payload = [value, &super::super::VERSION.to_le_bytes()].concat();
+        sealed_as(value, super::super::VERSION)
+    }
+
+    fn sealed_as(value: &[u8], version: u16) -> Vec<u8> {
+        let mut payload = [value, &version.to_le_bytes()].concat();
         payload.extend_from_slice(&crc64(&payload).to_le_bytes());
         payload
     }
@@ -114,6 +118,15 @@ mod tests {
     fn a_payload_of_redis_is_opened() {
         let payload = b"\x00\xc0\x0a\x0a\x00n\x9fWE\x0e\xaec\xbb";
         assert_eq!(open(payload), Ok(Value::String(b"10".to_vec())));
+    }
+
+    #[test]
+    fn a_payload_is_judged_by_its_type() {
+        for version in [15, 79, 81] {
+            assert_eq!(open(&sealed_as(b"\x00\x01a", version)), Ok(Value::String(b"a".to_vec())));
+            assert_eq!(open_functions(&sealed_as(b"\xf5\x01f", version)), Ok(vec![b"f".to_vec()]));
+            assert!(matches!(open(&sealed_as(b"\x20\x01a", version)), Err(OpenError::Value(_))));
+        }
     }
 
     #[test]

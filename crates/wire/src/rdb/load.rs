@@ -298,7 +298,7 @@ impl Reader {
     }
 
     fn value(&mut self) -> Result<Option<Event>, Halt> {
-        let State::Value { shape, .. } = &mut self.state else {
+        let State::Value { shape, key } = &mut self.state else {
             unreachable!("called in this state only")
         };
         let mut cursor = Cursor(&self.buffer[self.at..]);
@@ -310,7 +310,7 @@ impl Reader {
                 }
                 None
             }
-            read => read?,
+            read => read.map_err(|halt| halt.of_key(key))?,
         };
         self.at = self.buffer.len() - cursor.0.len();
         let Some(value) = value else { return Ok(None) };

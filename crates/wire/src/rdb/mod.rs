@@ -57,9 +57,7 @@ const FIELD_DEADLINES_BYTES: usize = 64 << 10;
 const VERSION_OF_PRODUCERS: u16 = 13;
 /// Name of the fact that holds the producers of the next stream, encoded as at the end of type 26.
 const STREAM_PRODUCERS: &str = "pollux-stream-producers";
-/// Newest version of a payload of Redis that is read (8.8).
-const VERSION_READ_MAX: u16 = 14;
-/// From this version on a file is one of Valkey.
+/// From this version on, a file or a payload is one of Valkey.
 const VERSION_OF_VALKEY: u16 = 80;
 /// Largest string, key or packed value, bytes, before and after decompression.
 pub const STRING_BYTES_MAX: usize = 2 << 30;
@@ -185,6 +183,9 @@ pub enum RdbError {
     UnknownType(u8),
     #[error("key {key:?} cannot be loaded: it is {what}")]
     Key { key: String, what: String },
+    /// As `Key`, where the key is not known.
+    #[error("the value cannot be loaded: it is {0}")]
+    Unfit(String),
     #[error("{0} cannot be loaded")]
     Unsupported(&'static str),
     #[error("malformed {0}")]
@@ -193,6 +194,15 @@ pub enum RdbError {
     TooLarge { what: &'static str, bytes: u64 },
     #[error("checksum is {found:#018x}, the file says {expected:#018x}")]
     Checksum { expected: u64, found: u64 },
+}
+
+impl RdbError {
+    /// Names the key of an unfit value.
+    #[cold]
+    fn of_key(self, key: &[u8]) -> RdbError {
+        let RdbError::Unfit(what) = self else { return self };
+        RdbError::Key { key: String::from_utf8_lossy(key).into_owned(), what }
+    }
 }
 
 #[cfg(test)]

@@ -36,6 +36,15 @@ const fn id(name: &str, version: u64) -> u64 {
     id << VERSION_BITS | version
 }
 
+/// Describes a value whose module, or whose encoding, is not read.
+pub(super) fn describe(id: u64) -> String {
+    let (name, version) = (name(id), id & ((1 << VERSION_BITS) - 1));
+    match [JSON, BLOOM].iter().any(|known| known >> VERSION_BITS == id >> VERSION_BITS) {
+        true => format!("a value of the module {name} in its encoding {version}"),
+        false => format!("a value of the module {name}"),
+    }
+}
+
 pub(super) fn name(id: u64) -> String {
     let letter = |at: u32| char::from(CHARACTERS[(id >> (VERSION_BITS + 6 * at)) as usize & 0x3f]);
     (0..9).rev().map(letter).collect()

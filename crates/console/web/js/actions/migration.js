@@ -17,7 +17,7 @@ const LIMIT = {
   check: (text) => (format.parseBytes(text) === null ? "A size, such as 10mb." : ""),
 };
 /** @type {Field} */
-const SKIP = { name: "skip", label: "Leave out keys of types that Pollux lacks", type: "check" };
+const SKIP = { name: "skip", label: "Leave out keys that the instance cannot hold", type: "check" };
 /** @type {Field[]} */
 const SWITCH = [
   {
@@ -147,6 +147,18 @@ export const change = (name, { bytes_per_second = 0, skip_unknown_types }) =>
       })),
   });
 
+/** @param {string} name */
+export const login = (name) =>
+  ask("Login at the old server", {
+    fields: [
+      { name: "user", label: "User", optional: true, mono: true, hint: "Empty: the default user." },
+      { name: "password", label: "Password", type: "password", optional: true },
+    ],
+    submit: "Save",
+    run: async ({ user, password }) =>
+      void (await migration.setLogin(name, { user: String(user ?? ""), password: String(password ?? "") })),
+  });
+
 /** @param {string} file */
 export const setAsideText = (file) =>
   `The overwritten values are in ${file} on the host of the first shard's master, as commands for redis-cli --pipe.`;
@@ -171,6 +183,7 @@ export const compare = (name) =>
         (/** @type {Api.KeyComparison} */ found) => {
           const wrong = found.failed.count + (repair ? 0 : found.differing.count);
           if (wrong > 0) return ["The sides differ", "look", format.plural(wrong, "key")];
+          if (found.definitions?.length) return ["The keys are equal", "look", found.definitions.join("; ")];
           const equal = "Both sides are equal.";
           return found.set_aside ? [equal, "look", setAsideText(found.set_aside)] : equal;
         },

@@ -1,5 +1,5 @@
 // Requests about the migration into an instance.
-import { get, patch, post } from "../core/api.js";
+import { get, patch, post, put } from "../core/api.js";
 
 export const status = (/** @type {string} */ name) => get("/v1/instances/{name}/migration", { name });
 /**
@@ -12,6 +12,11 @@ export const start = (name, request) => post("/v1/instances/{name}/migration", {
  * @param {Api.ChangeMigration} request
  */
 export const change = (name, request) => patch("/v1/instances/{name}/migration", { name }, request);
+/**
+ * @param {string} name
+ * @param {Api.MigrationLogin} from
+ */
+export const setLogin = (name, from) => put("/v1/instances/{name}/migration/login", { name }, { from });
 /**
  * @param {string} name
  * @param {Api.VerifyMigration} request

@@ -47,6 +47,7 @@ function content(name, { from, stage, options, paused, progress }) {
     isCutOver ? button("Go back…", () => actions.back(name)) : null,
     button("Compare…", () => actions.compare(name)),
     button("Options…", () => actions.change(name, options)),
+    mayForCluster("administrator") ? button("Login…", () => actions.login(name)) : null,
     button("End…", () => actions.finish(name, isCutOver), { kind: "quiet" }),
   ];
   const { dbs = [], keys = [], exclude = [] } = options.filter ?? {};

@@ -15,7 +15,7 @@ use super::Session;
 use crate::migrate::backlog::Position;
 use crate::migrate::context::Context;
 use crate::migrate::copier::Mode;
-use crate::migrate::mirror::Mirror;
+use crate::migrate::mirror::{Mirror, UNLOADABLE};
 use crate::migrate::scan::Scan;
 use crate::migrate::server::{Server, at};
 use crate::migrate::side::Master;
@@ -67,6 +67,7 @@ impl Session<'_, '_> {
         lift_fence(self.context, &mut self.server);
         self.load_source()?;
         self.settle()?;
+        self.copy_definitions()?;
         if ending != Ending::No {
             self.compare_source()?;
             self.settle()?;
@@ -91,7 +92,7 @@ impl Session<'_, '_> {
             self.look().map_err(interrupted)?;
         }
         of_import(&mut self.mirror).begin_snapshot()?;
-        let failed = |why| format!("the image cannot be loaded: {why}");
+        let failed = |why| format!("{UNLOADABLE}: {why}");
         while snapshots
             .read(&mut self.feeds, failed, |_, it| of_import(&mut self.mirror).load(it))?
         {
@@ -135,6 +136,8 @@ impl Session<'_, '_> {
 
     fn refused_read(&mut self) -> Result<Option<String>, String> {
         let source = &mut self.copier.from.masters[0];
+        // The probe below selects this database, too.
+        source.select(0)?;
         let selects = source.info.databases().any(|it| it.db != 0);
         let reads = [["SCAN", "0"], ["DUMP", PROBE_KEY], ["PTTL", PROBE_KEY]];
         for words in reads.into_iter().chain(selects.then_some(["SELECT", "0"])) {

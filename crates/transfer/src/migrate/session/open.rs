@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use api::{MigrationMaster, MigrationOrder, MigrationWork};
+use api::{MigrationMaster, MigrationOrder, MigrationWork, is_login_refused};
 use base::clock::unix_ms;
+use image::admit::Gates;
 use remote::{Connection, Info, Signals};
 
 use super::audit::Audit;
@@ -34,14 +35,26 @@ pub(super) fn open<'s, 'o>(
     if context.work.import.is_some() {
         return open_import::open(context, backlog, server);
     }
-    let layout = server.layout()?;
+    let layout = server.layout().map_err(|why| match is_login_refused(&why) {
+        true => Halt::Refused(format!(
+            "{why}. To name another login: `pollux migrate set {name} --from ADDRESS`"
+        )),
+        false => Halt::Failed(why),
+    })?;
     guard::fence(context, backlog, &server, &layout)?;
     guard::check_not_paused(context)?;
     let is_paused = guard::pause(context).is_some();
     // The instance comes second, because its masters confirm the ticket.
     let old = Side::of_server(&server, &layout, order.fence == Some(true) && !is_paused)?;
     let masters = with_slots(&order);
-    let instance = instance_side(context, &masters, signals)?;
+    let mut instance = instance_side(context, &masters, signals)?;
+    if !order.is_cut_over || backlog.closed_gates.is_none() {
+        let closed = instance.closed_gates()?;
+        // Keys that were left out may fit now.
+        if backlog.closed_gates.replace(closed.clone()).is_some_and(|former| former != closed) {
+            backlog.context.clear();
+        }
+    }
     let (mut from, mut to) = if order.is_cut_over { (instance, old) } else { (old, instance) };
     if order.complete_keys.is_some() && !is_paused {
         context.progress.loss = backlog.acquaintance.examine_sides(&mut from, &mut to, &order)?;
@@ -70,7 +83,8 @@ pub(super) fn open<'s, 'o>(
         context.copy_definitions(&mut from, &mut to)?;
     }
     let audit = (!from.has_offsets).then(|| Audit::new(&mut from)).transpose()?;
-    let copier = Copier::new(from, to, !order.is_cut_over);
+    let mut copier = Copier::new(from, to, !order.is_cut_over);
+    copier.gates = Gates::of(|name| !backlog.closed_gates.iter().flatten().any(|it| it == name));
     let session = Session::new(context, backlog, (server, layout), copier);
     Ok(Session { feeds, replayer, snapshots, audit, ..session })
 }

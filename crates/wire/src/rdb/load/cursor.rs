@@ -12,6 +12,17 @@ pub(super) enum Halt {
     Wrong(RdbError),
 }
 
+impl Halt {
+    /// Names the key of an unfit value.
+    #[cold]
+    pub(super) fn of_key(self, key: &[u8]) -> Halt {
+        match self {
+            Halt::Wrong(error) => Halt::Wrong(error.of_key(key)),
+            Halt::CutOff => Halt::CutOff,
+        }
+    }
+}
+
 impl From<RdbError> for Halt {
     fn from(error: RdbError) -> Halt {
         Halt::Wrong(error)

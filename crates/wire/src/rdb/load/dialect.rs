@@ -81,9 +81,7 @@ impl Dialect {
         }
         let key = String::from_utf8_lossy(&cursor.string()?.decode()?).into_owned();
         let what = match (self, raw) {
-            (_, kind::MODULE_2) => {
-                format!("a value of the module {}", module::name(cursor.length()?))
-            }
+            (_, kind::MODULE_2) => module::describe(cursor.length()?),
             (_, kind::MODULE) => "a value of a module".to_owned(),
             (Dialect::Redis, ARRAY) => format!("an array of Redis 8 (type {raw})"),
             (Dialect::Valkey, 23) => format!("a path hash of Valkey 9.2 (type {raw})"),

@@ -115,7 +115,8 @@ impl<'a> Records<'a> {
                 string => Held::String(string.borrow()?),
             }
         } else {
-            let value = Shape::of(kind)?.read_all(&mut self.cursor)?;
+            let value =
+                Shape::of(kind)?.read_all(&mut self.cursor).map_err(|halt| halt.of_key(&key))?;
             Held::Other(self.front.with_deadlines(value)?)
         };
         self.front.check_deadlines()?;

@@ -3,8 +3,7 @@
 use super::super::{RdbError, module};
 use super::Value;
 use super::cursor::{Cursor, Halt};
-use super::value::OF_MODULE;
-use crate::bloom::{Header, LAYERS_MAX, Layer, Step};
+use crate::bloom::{Header, LAYERS_MAX, Layer, Step, UNFIT};
 
 const MALFORMED: RdbError = RdbError::Malformed("value of a module");
 
@@ -16,7 +15,7 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<Value, Halt> {
             Ok(Value::Json(text.decode()?))
         }
         module::BLOOM => filter(cursor).map(Value::Bloom),
-        _ => Err(OF_MODULE.into()),
+        other => Err(RdbError::Unfit(module::describe(other)).into()),
     }
 }
 
@@ -34,11 +33,15 @@ fn double(cursor: &mut Cursor<'_>) -> Result<f64, Halt> {
 
 /// Returns the edit that creates the filter.
 fn filter(cursor: &mut Cursor<'_>) -> Result<Vec<u8>, Halt> {
+    let unfit = || RdbError::Unfit(UNFIT.to_owned());
     let (items, count): (_, u64) = (number(cursor)?, number(cursor)?);
+    if count > LAYERS_MAX {
+        return Err(unfit().into());
+    }
     let mut header =
         Header { items, options: number(cursor)?, expansion: number(cursor)?, layers: Vec::new() };
     let mut strings = Vec::new();
-    for _ in 0..count.min(LAYERS_MAX) {
+    for _ in 0..count {
         let (capacity, error, hashes) = (number(cursor)?, double(cursor)?, number(cursor)?);
         let (bits_per_item, bits, power): (_, u64, _) =
             (double(cursor)?, number(cursor)?, number(cursor)?);
@@ -56,9 +59,7 @@ fn filter(cursor: &mut Cursor<'_>) -> Result<Vec<u8>, Halt> {
         });
     }
     marked(cursor, module::END)?;
-    let mut header = header
-        .checked()
-        .ok_or(RdbError::Unsupported("Bloom filter that is too large or too old"))?;
+    let mut header = header.checked().ok_or_else(unfit)?;
     let (mut writes, mut offset) = (Vec::new(), 0);
     for (layer, string) in header.layers.iter_mut().zip(strings) {
         let bytes = &string.borrow()?;

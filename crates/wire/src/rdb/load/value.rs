@@ -40,7 +40,7 @@ pub(super) enum Shape {
     Module,
 }
 
-pub(super) const OF_MODULE: RdbError = RdbError::Unsupported("value of a module");
+const OF_MODULE: RdbError = RdbError::Unsupported("value of a module");
 
 /// Whether values of this type are read.
 pub(super) fn check(kind: u8) -> Result<(), RdbError> {

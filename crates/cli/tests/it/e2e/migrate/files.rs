@@ -55,6 +55,16 @@ fn restore_and_undo(site: &Site, shards: usize) {
     site.run_line("restore default --undo");
     assert!(site.pids().iter().all(|pid| !replaced.contains(pid)), "a replaced proxy runs");
     assert_eq!(detailed_contents(&endpoint), before);
+
+    send(&endpoint, "FT.CREATE i SCHEMA t TAG; FT.ALIASADD name i");
+    let plan = site.run_line(&(in_place(&file) + " --dry-run"));
+    assert!(plan.contains("loses them: the search index i, the alias name"), "{plan}");
+    let backup = json(site, "backup create default")["id"].take();
+    send(&endpoint, "FLUSHALL");
+    let restore = format!("restore default --backup {} --keys", backup.as_str().unwrap());
+    assert!(site.run_line(&format!("{restore} own")).contains("the search index i is gone"));
+    assert!(site.run_line(&format!("{restore} *")).contains("the alias name is back"));
+    assert!(text(&endpoint, "FT.SEARCH name @t:{none} NOCONTENT").starts_with('0'));
 }
 
 #[test]

@@ -33,12 +33,14 @@ fn own_libraries_stay_and_the_way_back_lifts_every_fence() {
     load(&new, "own", "shared");
     load(&old, "rival", "shared");
     load(&old, "v1", "add");
+    load(&old, "gone", "unused");
     let plan = site.run_line(&format!("migrate start default --from redis://{old} --keys cart:*"));
     assert!(plan.contains("the same names: own") && plan.contains("three reads"), "{plan}");
-    send(&old, "FUNCTION DELETE v1");
+    send(&old, "FUNCTION DELETE v1; FUNCTION DELETE gone");
     load(&old, "v2", "add");
     site.run_line("migrate cutover default --stop-all-writers");
     assert_eq!([text(&new, "FCALL add 0"), text(&new, "FCALL shared 0")], ["v2", "own"]);
+    assert_eq!(text(&new, "FCALL unused 0"), "ERR");
 
     let fence = "CONFIG GET min-replicas-to-write";
     replicas.iter().for_each(|it| wait_for(&it.address(), fence, "1000000"));

@@ -70,7 +70,7 @@ fn run(checks: &[fn(&Site) -> Option<()>]) {
 
 #[test]
 fn an_instance_takes_over_the_data_and_the_place_of_a_server() {
-    run(&[all_values_arrive, few_rights_suffice, the_source_becomes_a_replica]);
+    run(&[all_values_arrive, few_rights_suffice, the_source_becomes_a_replica, indexes_arrive]);
 }
 
 #[test]
@@ -119,6 +119,23 @@ fn few_rights_suffice(site: &Site) -> Option<()> {
         assert_eq!(source["values"]["incomplete"].is_null(), compared > 0, "{source}");
         assert_eq!(text(&it.new, "SELECT 1; SPOP t"), "m");
     }
+    Some(())
+}
+
+/// No free server has the modules of Redis, so `pollux server` is the source.
+fn indexes_arrive(site: &Site) -> Option<()> {
+    let dir = tempfile::tempdir().unwrap();
+    let server = crate::server::Server::start(dir.path(), &["--repl-diskless-sync-delay", "0"]);
+    let it = Import { old: server.address().to_owned(), ..Import::prepare(site)? };
+    send(
+        &it.old,
+        "FT.CREATE i SCHEMA t TAG; FT.ALIASADD name i; SELECT 1; FT.CREATE j SCHEMA t TAG; SET k 1",
+    );
+    site.run_line(&it.create("", SINGLE));
+    send(&it.old, "FT.ALTER i SCHEMA ADD u TAG; HSET h u x");
+    assert!(!site.run_line(&it.cutover("")).contains("warning"));
+    assert_eq!(text(&it.new, "FT.SEARCH name @u:{x} NOCONTENT"), "1 h");
+    assert_eq!(text(&it.new, "SELECT 1; FT._LIST"), "j");
     Some(())
 }
 

@@ -160,6 +160,47 @@ fn a_switch_that_would_lose_writes_fails_and_the_same_side_goes_on() {
 }
 
 #[test]
+fn a_cutover_notices_a_writer_that_no_feed_shows() {
+    let Some(server) = redis("--rename-command PSYNC a --rename-command CONFIG b") else { return };
+    let (site, old) = (Site::running(POLLUX, &["--edition", "single"]), server.address());
+    start(&site, &old, "");
+    let cutover = "migrate cutover default --writers-stopped";
+    let during = |command: &str, line: &str| {
+        let (mut client, mut cutover) =
+            (Client::connect(&old).unwrap(), site.begin(&Vec::from_iter(line.split(' '))));
+        while cutover.try_wait().unwrap().is_none() {
+            client.say(command);
+        }
+        cutover.wait_with_output().unwrap()
+    };
+    let output = during("INCR orders", &format!("{cutover} --timeout 3"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("within --timeout"), "{output:?}");
+    let output = during("LPOP empty", cutover);
+    assert!(output.status.success(), "a worker without jobs writes nothing: {output:?}");
+    assert_eq!(text(&site.endpoint(), "GET orders"), text(&old, "GET orders"));
+}
+
+#[test]
+fn a_document_that_the_instance_does_not_take_is_named_and_stays_on_the_old_server() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = crate::server::Server::start(dir.path(), &["--repl-diskless-sync-delay", "0"]);
+    let (site, old) = (
+        Site::running(POLLUX, &["--edition", "single", "--set", "enable-json=no"]),
+        server.address(),
+    );
+    send(old, "JSON.SET doc $ 1; SET k v");
+    let why = "\"doc\" in database 0: cannot be loaded: it is a JSON document";
+    let plan = refused(&site, &format!("migrate start default --from redis://{old}"), why);
+    assert!(plan.contains("1 keys block the cutover") && plan.contains("enable-json"), "{plan}");
+    site.run_line("migrate set default --skip-unknown-types");
+    assert!(site.run_line("migrate cutover default").contains("1 keys of unknown types stay"));
+    site.run_line("instance set default enable-json=yes");
+    site.run_line("migrate back default");
+    assert_eq!(text(old, "JSON.GET doc"), "1");
+    wait_for(&site.endpoint(), "JSON.GET doc", "1");
+}
+
+#[test]
 fn a_server_that_restarts_empty_does_not_empty_the_instance() {
     let Some(server) = redis("") else { return };
     let (site, old) = (Site::running(POLLUX, &[]), server.address());

@@ -278,10 +278,8 @@ fn a_new_instance_takes_users_settings_and_functions_over_tls() {
         "--tls-port {} --tls-ca-cert-file {ca} --tls-cert-file {cert} --tls-key-file {key}",
         tls.port()
     );
-    let Some(old) = redis(&format!("{options} --databases 40 --maxmemory-policy volatile-lru"))
-    else {
-        return;
-    };
+    let own = "--databases 40 --maxmemory-policy volatile-lru --appendfsync always --rename-command KEYS other";
+    let Some(old) = redis(&format!("{options} {own}")) else { return };
     let library = b"#!lua name=lib\nredis.register_function('seven', function() return 7 end)";
     testkit::client::Client::connect(&old.address())
         .unwrap()
@@ -300,6 +298,13 @@ fn a_new_instance_takes_users_settings_and_functions_over_tls() {
     refused(&site, &format!("{} {files}", start("wrong")), "WRONGPASS");
     let plan = json(&site, &format!("{} {files} --dry-run", start("s3cret")));
     assert_eq!(plan["users"], serde_json::json!(["app", "default"]));
+    let warnings = plan["warnings"].to_string();
+    for dropped in ["appendfsync=always", "no TLS port", "usual names: KEYS.", "tls-ca-cert-file"] {
+        assert!(warnings.contains(dropped), "{dropped}: {warnings}");
+    }
+    for taken in ["maxmemory-policy", "databases", "requirepass"] {
+        assert!(!warnings.contains(taken), "{taken}: {warnings}");
+    }
     assert_eq!(site.instance("shop"), None);
 
     site.run_line(&format!("{} {files} --edition cluster --shards 2", start("s3cret")));
@@ -314,6 +319,17 @@ fn a_new_instance_takes_users_settings_and_functions_over_tls() {
     ] {
         assert_eq!(text(&endpoint.to_string(), commands), expect, "{commands}");
     }
+
+    // The password of the old server changes while that server follows.
+    send(&old.address(), "AUTH s3cret; CONFIG SET requirepass s3cret2; CLIENT KILL TYPE normal");
+    send(&endpoint.to_string(), "AUTH s3cret; SET late 1");
+    refused(&site, "migrate back shop", "pollux migrate set shop --from");
+    refused(&site, &format!("migrate set shop --from rediss://:wrong@{tls}"), "WRONGPASS");
+    refused(&site, "migrate set shop --from rediss://:s3cret2@127.0.0.1:1", "only the login");
+    // A user that equals its password may be the password of the default user.
+    site.run_line(&format!("migrate set shop --from rediss://s3cret2:s3cret2@{tls}"));
+    site.run_line("migrate back shop");
+    assert_eq!(text(&old.address(), "AUTH s3cret2; GET late"), "1");
     let shown = ["status", "audit", "events", "operation list", "migrate status shop"]
         .map(|it| json(&site, it).to_string());
     assert!(!(shown.concat() + &site.everything_printed()).contains("s3cret"));
@@ -365,6 +381,10 @@ fn documents_filters_and_indexes_move_to_shards_and_back() {
     switch("cutover");
     assert_eq!(text(new, "FT.ALIASLIST near"), "moved");
     change(new, 3);
+    send(new, "FT.ALIASADD late i");
+    let compared = site.run_line("migrate verify default");
+    assert!(compared.contains("the old server lacks the alias late"), "{compared}");
+    send(new, "FT.ALIASDEL late");
     switch("back");
     assert_eq!(text(old, "FT.SEARCH i @n:[2,9] NOCONTENT"), "2 doc:2 doc:3");
 

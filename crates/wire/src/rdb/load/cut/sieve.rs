@@ -1,10 +1,12 @@
-//! Copies a file without its arrays, and without the values of modules other than JSON and Bloom filters.
+//! Copies a file without its arrays, and without the values of modules that cannot be loaded.
+//! A JSON document or a Bloom filter is held back until the caller has judged it.
 //! Other unknown types are refused, because their length is unknown.
 //!
 //! Invariant: the copy gets its checksum only after the checksum of the original was found to be right.
 
 use super::super::cursor::{Cursor, Halt};
 use super::super::dialect::{ARRAY, Dialect};
+use super::super::{Value, typed};
 use super::{Array, Cutter, Length, Misfit, Module, Part, State};
 use crate::rdb::{Crc64, RdbError, kind, opcode};
 
@@ -17,6 +19,7 @@ enum Destination {
     #[default]
     Copy,
     Traits,
+    Held,
     Nowhere,
 }
 
@@ -27,6 +30,8 @@ pub struct Sieve {
     destination: Destination,
     /// The opcodes that describe the next key. They are held back until the type of that key is known.
     traits: Vec<u8>,
+    /// The record of a document or a filter, until its end.
+    held: Vec<u8>,
     copy_crc: Crc64,
 }
 
@@ -36,10 +41,12 @@ impl Sieve {
     }
 
     /// As [`Cutter::pass`], and appends the kept bytes to `copy`. `skipped` gets the database, name and type of each other key.
+    /// `refuse` describes a document or a filter that is to be left out.
     pub fn pass(
         &mut self,
         bytes: &[u8],
         copy: &mut Vec<u8>,
+        refuse: impl Fn(Value) -> Option<String>,
         mut skipped: impl FnMut(u16, &[u8], &str),
     ) -> Result<usize, Misfit> {
         let mut rest = bytes;
@@ -60,7 +67,11 @@ impl Sieve {
                 }
                 Destination::Copy => copy.extend_from_slice(unit),
                 Destination::Traits => self.traits.extend_from_slice(unit),
+                Destination::Held => self.held.extend_from_slice(unit),
                 Destination::Nowhere => {}
+            }
+            if !self.held.is_empty() && self.cutter.passage.is_over() {
+                self.release(copy, &refuse, &mut skipped);
             }
             self.copy_crc.update(&copy[copied..]);
             self.cutter.crc.update(unit);
@@ -68,6 +79,27 @@ impl Sieve {
             rest = cursor.0;
         }
         Ok(bytes.len() - rest.len())
+    }
+
+    /// Copies or skips the held record. A damaged record is copied, so that the loader refuses the file.
+    fn release(
+        &mut self,
+        copy: &mut Vec<u8>,
+        refuse: &impl Fn(Value) -> Option<String>,
+        skipped: &mut impl FnMut(u16, &[u8], &str),
+    ) {
+        let (traits, record) = (std::mem::take(&mut self.traits), std::mem::take(&mut self.held));
+        let mut cursor = Cursor(&record[1..]);
+        let key = cursor.string().ok().and_then(|key| key.borrow().ok());
+        let refusal = match typed::read(&mut cursor) {
+            Ok(value) => refuse(value),
+            Err(Halt::Wrong(RdbError::Unfit(what))) => Some(what),
+            Err(_) => None,
+        };
+        match key.zip(refusal) {
+            Some((key, what)) => skipped(self.cutter.db, &key, &what),
+            None => [&traits, &record].into_iter().for_each(|it| copy.extend_from_slice(it)),
+        }
     }
 
     /// Passes one unit, and chooses its destination. A unit that is cut off changes nothing.
@@ -99,6 +131,7 @@ impl Sieve {
                     Destination::Traits
                 }
                 opcode::KEY_META.. => Destination::Copy,
+                kind::MODULE_2 => Destination::Held,
                 _type => {
                     copy.append(&mut self.traits);
                     Destination::Copy
@@ -121,6 +154,7 @@ impl Sieve {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rdb::module;
 
     const EXPIRE: &[u8] = b"\xfc12345\0\0\0";
     const TEXT: &[u8] = b"\0\x01k\x01v";
@@ -138,7 +172,8 @@ mod tests {
             (Sieve::default(), Vec::new(), Vec::new(), Vec::new());
         for chunk in file.chunks(chunk_bytes) {
             input.extend_from_slice(chunk);
-            let passed = sieve.pass(&input, &mut copy, |db, key, kind| {
+            let refuse = |value| (value == Value::Json(b"2".to_vec())).then(|| "two".to_owned());
+            let passed = sieve.pass(&input, &mut copy, refuse, |db, key, kind| {
                 names.push(format!("{db} {}: {kind}", key.escape_ascii()))
             })?;
             input.drain(..passed);
@@ -156,6 +191,23 @@ mod tests {
                 names,
                 ["3 a: an array of Redis 8 (type 28)", "3 v: a value of the module vectorset"]
             );
+        }
+    }
+
+    #[test]
+    fn documents_and_filters_are_judged_by_their_values() {
+        let record = |id: u64, value: &[u8]| {
+            [b"\x07\x01m\x81".as_slice(), &id.to_be_bytes(), value, b"\0"].concat()
+        };
+        let [kept, refused] = [b"\x05\x011", b"\x05\x012"].map(|it| record(module::JSON, it));
+        let old = record(module::JSON - 3, b"\x02\x01");
+        let without_layers = record(module::BLOOM, b"\x02\0\x02\0\x02\0\x02\0");
+        let original = file(&[EXPIRE, &refused, &old, EXPIRE, &kept, &without_layers, TEXT]);
+        for chunk_bytes in 1..=original.len() {
+            let (copy, names) = sift(&original, chunk_bytes).unwrap();
+            assert_eq!(copy, file(&[EXPIRE, &kept, TEXT]));
+            let old = "a value of the module ReJSON-RL in its encoding 0";
+            assert_eq!(names, ["two", old, crate::bloom::UNFIT].map(|it| format!("3 m: {it}")));
         }
     }
 
