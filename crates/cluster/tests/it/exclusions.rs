@@ -206,3 +206,14 @@ fn a_global_instance_has_atomic_transactions_unless_a_process_is_too_old() {
         }
     }
 }
+
+#[test]
+fn the_switches_of_a_region_do_not_follow_the_capabilities_of_its_own_cluster() {
+    let mut state = instance_with(Feature::Transactions);
+    apply(&mut state, Command::SetCapabilities { common: Capabilities::ALL }).unwrap();
+    let takes_json =
+        |state: &State| state.params_of_nodes(&state.instances["shop"]).contains_key("enable-json");
+    assert!(takes_json(&state));
+    begin(&mut state, Feature::Regions).unwrap();
+    assert!(!takes_json(&state));
+}

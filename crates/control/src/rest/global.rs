@@ -29,6 +29,7 @@ use super::failure::{Failure, parse, parse_or_default};
 use super::health;
 use super::operations::{JobAnswer, accepted, spawn};
 use super::query::Query;
+use super::settings::store_switches;
 use super::table::Table;
 use crate::changes::fit::{judge, until_measured};
 use crate::operations::global::{act, begin, no_global, with_region};
@@ -104,6 +105,7 @@ async fn create(
         return Ok(Json(GlobalInvite { token: String::new(), operation: None, warnings }));
     }
     global.servers = app.regions.prepare().await?;
+    store_switches(&app, &global.instance, &actor.who).await?;
     let description = format!("create the global instance {}", global.name);
     let event = format!("instance {} is its first region, {}", global.instance, global.region());
     let action = (Some(global.clone().store(Some(event))), GlobalPhase::Found);
@@ -174,6 +176,7 @@ async fn join(
             Json(JobStatus { id: 0, percent: 100, doing: description, result }),
         ));
     }
+    store_switches(&app, &global.instance, &actor.who).await?;
     let event = format!("instance {} asks to join", global.instance);
     let action = (Some(global.clone().store(Some(event))), GlobalPhase::Join);
     let what = (OperationKind::GlobalJoin, description, actor.who.as_str());

@@ -14,7 +14,7 @@ use cluster::instances::settings::{self, Wanted};
 use cluster::mastership::vip;
 use cluster::observed::Observed;
 use cluster::state::{Command, Rejected, State as Desired};
-use protocol::parameters::{KEEP_TOGETHER, capability_of, known_name};
+use protocol::parameters::{KEEP_TOGETHER, MODULE_SWITCHES, capability_of, known_name};
 
 use super::app::App;
 use super::conversion;
@@ -203,6 +203,18 @@ pub(super) async fn change(
     }
     let text = format!("the settings of {name} change all the time; ask again");
     Err(ApiError::new(ErrorCode::Conflict, text))
+}
+
+/// Stores the switches that are on without being stored. In a global instance, only stored switches are on.
+pub(super) async fn store_switches(app: &App, name: &str, by: &str) -> Result<(), ApiError> {
+    let state = app.controller.consensus.state();
+    let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
+    let mut set = state.params_of_nodes(instance);
+    set.retain(|name, _| {
+        MODULE_SWITCHES.contains(&name.as_str()) && !instance.params.contains_key(name)
+    });
+    let request = ChangeInstance { set, by: by.to_owned(), ..ChangeInstance::default() };
+    change(app, name, &request, &[]).await.map(drop)
 }
 
 /// Waits until the nodes and proxies on hosts that report have applied this revision, but no longer than `limit`. Returns a

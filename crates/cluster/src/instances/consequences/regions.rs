@@ -9,12 +9,18 @@ use super::{Change, Keys, Sharing, counted};
 
 const WAY_OUT: &str = "`--keys` of `global create` can leave such keys out";
 
+const _: () = assert!(RESENT_BYTES_MAX == 4 << 20, "the texts below name this limit");
+
 /// Commands that lose something in a global instance.
 const COMMANDS: &[(&str, &str)] = &[
     ("swapdb", "SWAPDB will be refused"),
     (
         "setbit setrange append bitfield",
-        "each change inside a shared string will send the whole string to the other regions",
+        "a change inside a shared string will send the whole string, and be refused above 4 MiB",
+    ),
+    (
+        "json.set json.mset json.merge json.del json.arrappend json.arrinsert json.numincrby",
+        "a change inside a shared JSON document will send the whole document, and be refused above 4 MiB",
     ),
     ("flushdb flushall", "a flush will remove the shared keys of all regions"),
     ("watch", "WATCH will not notice a write that another region makes at the same time"),

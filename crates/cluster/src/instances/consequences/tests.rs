@@ -100,6 +100,7 @@ fn the_table() {
 #[test]
 fn a_harmless_change_asks_no_node() {
     assert_eq!(needs(&shape("shards=2"), &shape("shards=5 timeout=9")), Needs::Nothing);
+    assert_eq!(needs(&shape("shards=2"), &shape("proxies")), Needs::Nothing);
     assert_eq!(needs(&shape("read-only"), &shape("global")), Needs::CommandsAndClients);
     assert_eq!(needs(&shape(""), &shape("global")), Needs::KeysToo);
 }

@@ -70,7 +70,10 @@ impl State {
     /// Parameters of redis.conf as the nodes of the instance go by them.
     pub fn params_of_nodes(&self, instance: &Instance) -> BTreeMap<String, String> {
         let mut params = self.params_in_force(instance);
-        for name in MODULE_SWITCHES {
+        // The capabilities of other regions are not known here.
+        for name in
+            MODULE_SWITCHES.into_iter().filter(|_| !self.globals.contains_key(&instance.name))
+        {
             if capability_of(name, "yes").is_some_and(|it| self.capabilities.common.has(it)) {
                 params.entry(name.to_owned()).or_insert_with(|| "yes".to_owned());
             }
