@@ -72,7 +72,7 @@ pub enum Needs {
 pub fn needs(before: &Shape, after: &Shape) -> Needs {
     let is_changed = |name: &&str| before.values.text(name) != after.values.text(name);
     let is_reshaped = before.has_proxies != after.has_proxies
-        || (before.shards > 1) != (after.shards > 1)
+        || before.shards == 1 && after.shards > 1
         || before.sharing != after.sharing;
     if before.sharing.is_none() && after.sharing.is_some() {
         Needs::KeysToo
