@@ -237,7 +237,14 @@ pub enum TransferTask {
     /// Brings keys of a running instance to what they were. Answer: [`KeysOutcome`].
     Keys { store: String, plan: Box<RecoveryPlan>, keys: KeysRequest, nodes: Vec<TargetNode> },
     /// Checks both sides of a migration. `nodes` is empty for a new instance. Answer: [`Survey`](super::Survey).
-    Survey { server: Box<super::OldServer>, options: super::CopyOptions, nodes: Vec<TargetNode> },
+    Survey {
+        server: Box<super::OldServer>,
+        options: super::CopyOptions,
+        nodes: Vec<TargetNode>,
+        /// Only the [`ServerUse`](super::ServerUse) is wanted. A worker of 0.5.0 checks all else instead.
+        #[serde(default)]
+        only_use: bool,
+    },
 }
 
 /// Whose data is restored.

@@ -111,11 +111,11 @@ pub use metrics::{
 };
 pub use migration::{
     ADDRESSES_COUNT_MAX, CANNOT_HOLD, ChangeMigration, CopyOptions, FinishMigration, KeyComparison,
-    KeyList, KeyNote, LACKS_TYPE, LOGIN_REFUSED, MigrationFinished, MigrationGoal, MigrationLogin,
-    MigrationMaster, MigrationOrder, MigrationPlan, MigrationProblem, MigrationProgress,
-    MigrationStage, MigrationStatus, MigrationSwitched, MigrationWork, OldServer, SURVEY_MS_MAX,
-    ServerTls, SetMigrationLogin, StartMigration, Survey, SwitchMigration, VerifyMigration,
-    is_login_refused,
+    KeyList, KeyNote, LACKS_TYPE, LOGIN_REFUSED, MigrationConsequences, MigrationFinished,
+    MigrationGoal, MigrationLogin, MigrationMaster, MigrationOrder, MigrationPlan,
+    MigrationProblem, MigrationProgress, MigrationStage, MigrationStatus, MigrationSwitched,
+    MigrationWork, OldServer, SURVEY_MS_MAX, ServerTls, ServerUse, SetMigrationLogin,
+    StartMigration, Survey, SwitchMigration, VerifyMigration, is_login_refused,
 };
 pub use operation::{OperationKind, OperationState, OperationStatus};
 pub use people::{

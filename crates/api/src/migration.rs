@@ -1,6 +1,6 @@
 //! Migrations: an instance takes over the keys of an old server, and keeps that server up to date after the cutover.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
@@ -270,10 +270,19 @@ pub struct FinishMigration {
     pub without_cutover: bool,
 }
 
+/// The result of the dry run of a cutover or of an end.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct MigrationConsequences {
+    pub warnings: Vec<String>,
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct MigrationFinished {
     /// The state in which both sides are left.
     pub notes: Vec<String>,
+    /// What has stopped working.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -498,4 +507,26 @@ pub struct Survey {
     pub instance_keys: u64,
     /// The instance has a key that the filter selects.
     pub has_selected_keys: bool,
+    /// `INFO commandstats` of all masters, without the commands of administrators and replicas.
+    #[serde(default)]
+    pub statistics: String,
+    /// The masters of a Redis Cluster. 0: the server is no cluster.
+    #[serde(default)]
+    pub cluster_masters: usize,
+    #[serde(default)]
+    pub usage: Option<ServerUse>,
+}
+
+/// Who uses the old server, and what the migration may do there.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ServerUse {
+    /// The connections whose last command was a read, by the client's host.
+    pub readers: BTreeMap<String, u64>,
+    pub subscribers: BTreeMap<String, u64>,
+    /// The reads of other clients during the check. They also show clients that connect for each request.
+    pub reads: u64,
+    /// The server refuses CLIENT LIST.
+    pub hides_clients: bool,
+    /// Those of CONFIG SET, DEL, EVAL and MULTI that the server refuses.
+    pub refused: BTreeSet<String>,
 }

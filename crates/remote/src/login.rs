@@ -78,6 +78,20 @@ impl Login {
         Connection::new(socket, self.timeout, Arc::clone(signals))
     }
 
+    /// Logs in if user and password are the same word, which may be only the password of the default user.
+    /// Returns whether the word is a user. It is first sent as a password, because a server logs the names of refused users.
+    pub fn log_in_by_word(
+        &self,
+        connection: &mut Connection,
+        refusal: &str,
+    ) -> Result<bool, String> {
+        let as_password = Login { user: String::new(), ..self.clone() }.log_in(connection, refusal);
+        if as_password.is_ok() && !connection.list(&["ACL", "USERS"])?.contains(&self.user) {
+            return Ok(false);
+        }
+        self.log_in(connection, refusal).map(|()| true).or_else(|_| as_password.map(|()| false))
+    }
+
     /// `refusal`: the beginning of the error for a wrong password.
     pub fn log_in(&self, connection: &mut Connection, refusal: &str) -> Result<(), String> {
         let pong = connection.say(&["PING"])?;

@@ -158,7 +158,10 @@ fn do_task(
             }
             Ok(answer(()))
         }
-        TransferTask::Survey { server, options, nodes } => {
+        TransferTask::Survey { server, only_use: true, .. } => {
+            crate::migrate::survey_use(server).map(answer).map_err(TransferError::Refused)
+        }
+        TransferTask::Survey { server, options, nodes, .. } => {
             let running = Running { cluster: order.cluster, masters: nodes, access: &order.access };
             crate::migrate::survey(server, options, running)
                 .map(answer)

@@ -1,9 +1,10 @@
 //! Routes for the migration into an instance.
 
-use super::declaration::{Call, DATA_OPERATOR, DATA_VIEWER, OPERATOR, Rule, get, patch, post, put};
+use super::declaration::{Call, DATA_OPERATOR, DATA_VIEWER, OPERATOR, Rule, get, patch, post};
 use crate::{
-    ChangeMigration, FinishMigration, JobStatus, MigrationFinished, MigrationPlan, MigrationStatus,
-    PersonRole, SetMigrationLogin, StartMigration, SwitchMigration, VerifyMigration,
+    ChangeMigration, FinishMigration, JobStatus, MigrationConsequences, MigrationFinished,
+    MigrationPlan, MigrationStatus, PersonRole, SetMigrationLogin, StartMigration, SwitchMigration,
+    VerifyMigration,
 };
 
 /// The hosts connect to the given address, and later send the instance's data there.
@@ -22,7 +23,7 @@ pub const CHANGE_MIGRATION: Call<ChangeMigration, ()> = patch(
     OPERATOR,
     "Change the throttle, or leave out unknown types",
 );
-pub const SET_MIGRATION_LOGIN: Call<SetMigrationLogin, ()> = put(
+pub const SET_MIGRATION_LOGIN: Call<SetMigrationLogin, ()> = post(
     "/v1/instances/{name}/migration/login",
     Rule::Data(PersonRole::Administrator),
     "Use another user or password for the old server",
@@ -37,6 +38,18 @@ pub const MIGRATION_CUTOVER: Call<SwitchMigration, JobStatus> = post(
     DATA_OPERATOR,
     "Move the writes to the instance; the operation's result is a `MigrationSwitched`",
 );
+pub const CHECK_MIGRATION_CUTOVER: Call<SwitchMigration, MigrationConsequences> = post(
+    "/v1/instances/{name}/migration/cutover/check",
+    DATA_OPERATOR,
+    "What this cutover would stop; changes nothing",
+)
+.read_only();
+pub const CHECK_MIGRATION_FINISH: Call<FinishMigration, MigrationConsequences> = post(
+    "/v1/instances/{name}/migration/finish/check",
+    OPERATOR,
+    "What this end of the migration would stop; changes nothing",
+)
+.read_only();
 pub const MIGRATION_BACK: Call<SwitchMigration, JobStatus> = post(
     "/v1/instances/{name}/migration/back",
     DATA_OPERATOR,

@@ -58,6 +58,8 @@ pub(crate) enum Migrate {
         /// Give the migration up, or go on without a lost server: the instance takes writes with the keys that it has
         #[arg(long)]
         without_cutover: bool,
+        #[command(flatten)]
+        consent: Consent,
     },
 }
 
@@ -82,6 +84,9 @@ pub(crate) struct Start {
     /// Only check, and show what would be done
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Do not ask about the consequences
+    #[arg(long)]
+    pub(crate) yes: bool,
     /// Start although the check finds obstacles
     #[arg(long)]
     pub(crate) force: bool,
@@ -175,4 +180,16 @@ pub(crate) struct Cutover {
     /// End the migration at once: no key of the old server is changed, and there is no way back
     #[arg(long)]
     pub(crate) finish: bool,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct Consent {
+    /// Only show what would stop working
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do not ask about the consequences
+    #[arg(long)]
+    pub(crate) yes: bool,
 }

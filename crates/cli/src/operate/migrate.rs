@@ -4,20 +4,21 @@ use anyhow::{Result, bail};
 use api::routes::{self, Call};
 use api::{
     CANNOT_HOLD, ChangeMigration, CopyOptions, FinishMigration, JobStatus, KeyComparison,
-    KeyFilter, KeyList, LACKS_TYPE, MigrationLogin, MigrationPlan, MigrationProgress,
-    MigrationStage, MigrationStatus, MigrationSwitched, OldServer, ServerTls, SetMigrationLogin,
-    Source, StartMigration, SwitchMigration, VerifyMigration,
+    KeyFilter, KeyList, LACKS_TYPE, MigrationConsequences, MigrationLogin, MigrationPlan,
+    MigrationProgress, MigrationStage, MigrationStatus, MigrationSwitched, OldServer, ServerTls,
+    SetMigrationLogin, Source, StartMigration, SwitchMigration, VerifyMigration,
 };
 use base::text::size;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::connection::{absolute, connect, unreachable};
+use super::consequences::{self, Agreed};
 use super::origin::{ADDRESS_FORM, Address};
 use super::settings::warn_if_closed;
 use super::{instance, watch};
 use crate::args::NewInstance;
-use crate::args::migrate::{Cutover, Migrate, Set, Start, Switch, Target};
+use crate::args::migrate::{Consent, Cutover, Migrate, Set, Start, Switch, Target};
 use crate::out::{Trouble, say, say_json};
 
 pub(crate) async fn migrate(command: Migrate) -> Result<()> {
@@ -26,7 +27,13 @@ pub(crate) async fn migrate(command: Migrate) -> Result<()> {
         Migrate::Status(target) => status(&target).await,
         Migrate::Set(args) => set(args).await,
         Migrate::Verify { target, repair } => verify(&target, repair).await,
-        Migrate::Cutover(Cutover { switch: args, writers_stopped, stop_all_writers, finish }) => {
+        Migrate::Cutover(Cutover {
+            switch: args,
+            writers_stopped,
+            stop_all_writers,
+            finish,
+            consent,
+        }) => {
             let name = &args.target.name;
             let next = match finish {
                 true => "the migration has ended".to_owned(),
@@ -37,24 +44,55 @@ pub(crate) async fn migrate(command: Migrate) -> Result<()> {
             };
             let request =
                 SwitchMigration { writers_stopped, stop_all_writers, finish, ..Default::default() };
-            switch(&args, routes::MIGRATION_CUTOVER, request, &next).await
+            let consent = Consent { yes: consent.yes || args.force, ..consent };
+            let check = call(&args.target, routes::CHECK_MIGRATION_CUTOVER, &request);
+            let Some(agreed) = agree(&args.target, consent, check).await? else { return Ok(()) };
+            switch(&args, routes::MIGRATION_CUTOVER, request, (&next, &agreed)).await
         }
         Migrate::Back(args) => {
             let next = format!("{} follows again, and refuses writes", args.target.name);
-            switch(&args, routes::MIGRATION_BACK, SwitchMigration::default(), &next).await
+            switch(
+                &args,
+                routes::MIGRATION_BACK,
+                SwitchMigration::default(),
+                (&next, &Agreed::default()),
+            )
+            .await
         }
-        Migrate::Finish { target, without_cutover } => {
-            let finished =
-                call(&target, routes::FINISH_MIGRATION, &FinishMigration { without_cutover })
-                    .await?;
+        Migrate::Finish { target, without_cutover, consent } => {
+            let request = FinishMigration { without_cutover };
+            let check = call(&target, routes::CHECK_MIGRATION_FINISH, &request);
+            let Some(agreed) = agree(&target, consent, check).await? else { return Ok(()) };
+            let finished = call(&target, routes::FINISH_MIGRATION, &request).await?;
             if target.json {
                 say_json(&finished)
             } else {
-                finished.notes.iter().for_each(say)
+                finished.notes.iter().for_each(say);
+                agreed.warn(&finished.warnings);
             }
             Ok(())
         }
     }
+}
+
+/// Asks about the consequences that `check` finds. `None`: a dry run has printed them.
+async fn agree(
+    target: &Target,
+    consent: Consent,
+    check: impl Future<Output = Result<MigrationConsequences>>,
+) -> Result<Option<Agreed>> {
+    if !consent.dry_run {
+        let warnings = async { check.await.map(|found| found.warnings) };
+        return consequences::ask(consent.yes || target.json, warnings).await.map(Some);
+    }
+    let found = check.await?;
+    if target.json {
+        say_json(&found);
+    } else {
+        Agreed::default().warn(&found.warnings);
+        say("nothing was changed");
+    }
+    Ok(None)
 }
 
 async fn set(args: Set) -> Result<()> {
@@ -163,6 +201,9 @@ async fn start(args: &Start) -> Result<()> {
         dry_run: args.dry_run,
     };
     let client = connect(&at.dir)?;
+    let trial = StartMigration { dry_run: true, ..request.clone() };
+    let tried = async { client.start_migration(name, &trial).await.map(|plan| plan.warnings) };
+    let agreed = consequences::ask(args.yes || args.force || args.dry_run || *json, tried).await?;
     let plan = client
         .start_migration(name, &request)
         .await
@@ -170,7 +211,7 @@ async fn start(args: &Start) -> Result<()> {
     if *json {
         say_json(&plan)
     } else {
-        print_plan(&plan)
+        print_plan(&plan, &agreed)
     }
     let Some(operation) = plan.operation else { return Ok(()) };
     let progress: MigrationProgress = result(&args.target, operation).await?;
@@ -189,7 +230,7 @@ async fn start(args: &Start) -> Result<()> {
     Ok(())
 }
 
-fn print_plan(plan: &MigrationPlan) {
+fn print_plan(plan: &MigrationPlan, agreed: &Agreed) {
     let feed = if plan.events { "keyspace events" } else { "its replication stream" };
     let bytes = size(plan.data_bytes as f64);
     say(format_args!("{}: {} keys, {bytes}; changes come from {feed}", plan.server, plan.keys));
@@ -202,7 +243,7 @@ fn print_plan(plan: &MigrationPlan) {
             say(format_args!("{title} to take over: {}", names.join(", ")));
         }
     }
-    plan.warnings.iter().for_each(|warning| say(format_args!("warning: {warning}")));
+    agreed.warn(&plan.warnings);
     if plan.operation.is_none() {
         say("the migration can start; nothing was changed");
     }
@@ -285,7 +326,7 @@ async fn switch(
     args: &Switch,
     route: Call<SwitchMigration, JobStatus>,
     request: SwitchMigration,
-    next: &str,
+    (next, agreed): (&str, &Agreed),
 ) -> Result<()> {
     let request =
         SwitchMigration { force: args.force, timeout_ms: Some(args.timeout * 1000), ..request };
@@ -297,7 +338,7 @@ async fn switch(
     }
     let MigrationSwitched { writes_to, comparison, unavailable_ms, warnings } = switched;
     print_comparison(&comparison, true);
-    warnings.iter().for_each(|warning| say(format_args!("warning: {warning}")));
+    agreed.warn(&warnings);
     say(format_args!(
         "writes were stopped for {unavailable_ms} ms. Point your applications at {writes_to}"
     ));

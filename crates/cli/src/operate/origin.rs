@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Ending, Source, is_login_refused};
+use api::{Ending, Source};
 use remote::{Connection, Login};
 
 pub(super) const ADDRESS_FORM: &str = "redis://[user:password@]host:port";
@@ -35,8 +35,11 @@ pub(crate) fn origin(text: &str) -> Result<Origin, String> {
 
 /// Connects to a source from this machine, and logs in.
 pub(super) fn open(source: Source, timeout: Duration) -> Result<Connection, String> {
-    let Source { host, port, user, password, .. } = source;
-    Login { host, port, user, password, timeout, ..Login::default() }.open(&Arc::default())
+    login(source, timeout).open(&Arc::default())
+}
+
+fn login(Source { host, port, user, password, .. }: Source, timeout: Duration) -> Login {
+    Login { host, port, user, password, timeout, ..Login::default() }
 }
 
 /// An address as `redis-cli -u` and client libraries take it: `redis://[[user:]password@]host[:port][/db][?options]`.
@@ -73,7 +76,7 @@ impl Address {
         let (server, db) = rest.split_once('/').unwrap_or((rest, ""));
         let (host, port) = host_and_port(server)?;
         let other_password = option("password").map_or(Ok(other_password), decoded)?;
-        // A single word is the password, as for redis-cli. Beside another password, that word is first tried as the user.
+        // A single word is the password, as for redis-cli. Beside another password, that word is the user.
         let is_login_bare = !login.is_empty() && !login.contains(':') && other_password.is_empty();
         let (user, password) =
             login.split_once(':').unwrap_or(if is_login_bare { ("", login) } else { (login, "") });
@@ -90,14 +93,15 @@ impl Address {
     }
 
     /// Drops a login without a colon if the server has no password: `redis://default@host` then names a user.
-    /// Drops a user that equals the password if the server refuses that user. Where this machine cannot ask, the hosts try both.
+    /// Drops a user that equals the password if the server lacks that user. Where this machine cannot ask, the hosts do.
     pub(super) fn into_source(mut self) -> Source {
         let Source { user, password, .. } = &self.source;
-        if !self.is_tls
-            && !user.is_empty()
-            && user == password
-            && open(self.source.clone(), PROBE_MAX).is_err_and(|why| is_login_refused(&why))
-        {
+        let is_password = || {
+            let login = login(self.source.clone(), PROBE_MAX);
+            let connection = login.connect(&Arc::default());
+            connection.is_ok_and(|mut it| login.log_in_by_word(&mut it, "") != Ok(true))
+        };
+        if !self.is_tls && !user.is_empty() && user == password && is_password() {
             self.source.user.clear();
             self.is_login_bare = true;
         }

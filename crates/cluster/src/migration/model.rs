@@ -86,6 +86,9 @@ pub enum MigrationPhase {
     Drain {
         request: SwitchMigration,
         stopped: UnixMs,
+        /// The consequences, for the result.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<String>,
     },
     Open {
         result: Box<MigrationSwitched>,

@@ -131,6 +131,11 @@ pub fn gap(progress: &MigrationProgress) -> Option<String> {
     }
 }
 
+pub fn skipped(progress: &MigrationProgress) -> Option<String> {
+    let count = progress.skipped.count;
+    (count > 0).then(|| format!("{count} keys of unknown types stay on the old server"))
+}
+
 /// A lasting interruption.
 fn problem(status: &MigrationStatus) -> Option<String> {
     let problem = status.progress.as_ref()?.problem.as_ref()?;

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use api::progress::Progress;
 use api::{
-    ApiError, ErrorCode, KeyList, MigrationGoal, MigrationProgress, MigrationSwitched,
-    SURVEY_MS_MAX, Survey, SwitchMigration, TransferTask,
+    ApiError, ErrorCode, MigrationGoal, MigrationProgress, MigrationSwitched, SURVEY_MS_MAX,
+    ServerUse, Survey, SwitchMigration, TransferTask,
 };
 use base::{Tick, UnixMs, clock};
+use cluster::instances::consequences::migration::of_cutover;
 use cluster::migration::model::{Migration, MigrationChange, MigrationPhase};
 use cluster::migration::view;
 use cluster::observed::Observed;
@@ -29,6 +30,8 @@ const PROBLEM_MS_MAX: u64 = 60_000;
 const FAILED_COUNT_MAX: u64 = 100;
 /// The longest wait for a side to confirm that it takes writes.
 const OPEN_MAX: Duration = Duration::from_secs(15);
+/// The longest look at the old server within a request, for which a client waits 10 s.
+pub(crate) const LOOK_MAX: Duration = Duration::from_secs(5);
 const UNCONFIRMED: &str = "the source may still refuse writes with NOREPLICAS. If so, send its masters and replicas \
     CONFIG SET min-replicas-to-write 0, and CONFIG REWRITE if their redis.conf has that setting";
 const FENCED: &str = "the old server refuses writes until it restarts. To end that, send its masters and replicas \
@@ -60,6 +63,23 @@ pub(crate) async fn survey(
     })
 }
 
+/// Looks at the clients and the rights at the old server. A server that cannot be asked gives a warning, and holds nothing up.
+pub(crate) async fn consequences(
+    controller: &Controller,
+    migration: &Migration,
+    rule: impl FnOnce(&ServerUse) -> Vec<String>,
+) -> Vec<String> {
+    let (server, options) = (Box::new(migration.server.clone()), migration.options.clone());
+    let task = TransferTask::Survey { server, options, nodes: Vec::new(), only_use: true };
+    let why = match tokio::time::timeout(LOOK_MAX, survey(controller, task)).await {
+        Ok(Ok(Survey { usage: Some(usage), .. })) => return rule(&usage),
+        Ok(Ok(_)) => "a host has an older version".to_owned(),
+        Ok(Err(error)) => error.message,
+        Err(_) => "no answer came in time".to_owned(),
+    };
+    vec![format!("the clients and rights at the old server were not checked: {why}")]
+}
+
 /// The obstacle if the instance lacks the database `db`.
 pub(crate) fn missing_database(instance: &Instance, db: u16) -> Option<String> {
     let count =
@@ -88,15 +108,27 @@ pub(super) async fn run(runner: &Runner, phase: &MigrationPhase) -> Result<(), A
         }
         MigrationPhase::Prepare(request) => {
             runner.check_recent("nothing was changed")?;
+            let mut warnings = Vec::new();
+            if let Some(migration) = runner.controller.with(|state, _, _| {
+                state.migrations.get(name).filter(|it| !it.is_cut_over).cloned()
+            })? {
+                warnings = consequences(&runner.controller, &migration, |usage| {
+                    of_cutover(request, usage)
+                })
+                .await;
+            }
             check_gap(
                 &until_reached(runner, runner.name(), Some(MigrationGoal::Prepare), None).await?.1,
                 request.force,
             )?;
-            let next = MigrationPhase::Drain { request: *request, stopped: clock::unix_ms() };
+            let next =
+                MigrationPhase::Drain { request: *request, stopped: clock::unix_ms(), warnings };
             let drain = MigrationChange::Drain { fences: !request.writers_stopped };
             runner.advance(Phase::Migrate(next), vec![command(name, drain)]).await
         }
-        MigrationPhase::Drain { request, stopped } => drain(runner, *request, *stopped).await,
+        MigrationPhase::Drain { request, stopped, warnings } => {
+            drain(runner, *request, *stopped, warnings).await
+        }
         MigrationPhase::Open { result, stopped } => {
             let mut result = (**result).clone();
             result.warnings.extend(until_open(runner).await?.map(str::to_owned));
@@ -109,34 +141,33 @@ pub(super) async fn run(runner: &Runner, phase: &MigrationPhase) -> Result<(), A
     }
 }
 
-async fn drain(runner: &Runner, request: SwitchMigration, stopped: UnixMs) -> Result<(), ApiError> {
+async fn drain(
+    runner: &Runner,
+    request: SwitchMigration,
+    stopped: UnixMs,
+    consequences: &[String],
+) -> Result<(), ApiError> {
     let deadline = stopped.plus_ms(request.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS));
     let (migration, progress) =
         until_reached(runner, runner.name(), Some(MigrationGoal::Drain), Some(deadline)).await?;
-    let gap = check_gap(&progress, request.force)?;
+    let (gap, skipped) = (check_gap(&progress, request.force)?, view::skipped(&progress));
     let state = runner.controller.consensus.state();
     let (writes_to, keys) = match migration.is_cut_over {
         true => (migration.server.to_string(), progress.server_keys),
         false => (state.endpoints(runner.instance(&state)?).join(", "), progress.instance_keys),
     };
-    let MigrationProgress {
-        mut comparison,
-        failed,
-        skipped: KeyList { count, .. },
-        warning,
-        epochs,
-        ..
-    } = progress;
+    let MigrationProgress { mut comparison, failed, warning, epochs, .. } = progress;
     comparison.failed = failed;
-    let skipped =
-        (count > 0).then(|| format!("{count} keys of unknown types stay on the old server"));
     let events = events_note(&migration).filter(|_| request.finish);
     // Copying in the other direction would replace the only good copy of the keys that were left behind.
     let pause = (gap.is_some() && !request.finish)
         .then(|| MigrationChange::Pause("a forced switch has left keys behind".to_owned()));
     let paused = pause.as_ref().map(|_| "the other side keeps its keys, and does not follow until `pollux migrate verify --repair`".to_owned());
     let warnings = [gap, paused, skipped, warning, events].into_iter().flatten();
-    let warnings = warnings.chain(std::mem::take(&mut comparison.definitions)).collect();
+    let warnings = warnings
+        .chain(std::mem::take(&mut comparison.definitions))
+        .chain(consequences.to_vec())
+        .collect();
     let result = Box::new(MigrationSwitched { writes_to, comparison, unavailable_ms: 0, warnings });
     let switch =
         MigrationChange::Switch { order: migration.order, epochs, keys, ends: request.finish };

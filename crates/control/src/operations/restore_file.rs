@@ -84,7 +84,10 @@ pub(super) async fn check(runner: &Runner, request: &RestoreFile) -> Result<(), 
 async fn survey(runner: &Runner, server: &OldServer) -> Result<Survey, ApiError> {
     let ask = |nodes| {
         let (server, options) = (Box::new(server.clone()), CopyOptions::default());
-        migration::survey(&runner.controller, TransferTask::Survey { server, options, nodes })
+        migration::survey(
+            &runner.controller,
+            TransferTask::Survey { server, options, nodes, only_use: false },
+        )
     };
     let state = runner.controller.consensus.state();
     let masters = orders::masters(&state, runner.instance(&state)?);

@@ -1,16 +1,18 @@
 //! `/v1/instances/{name}/migration`
 
 use api::{
-    ApiError, Capability, CreateInstance, ErrorCode, FinishMigration, MigrationFinished,
-    MigrationGoal, MigrationPlan, MigrationStatus, OldServer, OperationKind, SetMigrationLogin,
-    StartMigration, Survey, SwitchMigration, TransferTask, Usage, VerifyMigration,
-    is_login_refused, routes,
+    ApiError, Capability, CreateInstance, ErrorCode, FinishMigration, MigrationConsequences,
+    MigrationFinished, MigrationGoal, MigrationPlan, MigrationStatus, OldServer, OperationKind,
+    SetMigrationLogin, StartMigration, Survey, SwitchMigration, TransferTask, Usage,
+    VerifyMigration, is_login_refused, routes,
 };
 use auth::{Actor, forbidden};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use base::limits::DATABASES_MAX;
+use cluster::instances::consequences::Shape;
+use cluster::instances::consequences::migration::{of_cutover, of_finish, of_start};
 use cluster::instances::{fit, settings};
 use cluster::migration::model::{Migration, MigrationChange, MigrationPhase};
 use cluster::migration::{inherit, orders, view};
@@ -28,7 +30,7 @@ use crate::changes::facts::{no_instance, require_masters};
 use crate::changes::fit::{judge, refusal};
 use crate::changes::free;
 use crate::operations::migration::{
-    self, DATABASES, DATABASES_DEFAULT, command, missing_database, notes_at_end,
+    self, DATABASES, DATABASES_DEFAULT, LOOK_MAX, command, missing_database, notes_at_end,
 };
 
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
@@ -41,6 +43,8 @@ pub(super) fn routes(table: Table) -> Table {
         .add(routes::SET_MIGRATION_LOGIN, set_login)
         .add(routes::VERIFY_MIGRATION, verify)
         .add(routes::MIGRATION_CUTOVER, cutover)
+        .add(routes::CHECK_MIGRATION_CUTOVER, check_cutover)
+        .add(routes::CHECK_MIGRATION_FINISH, check_finish)
         .add(routes::MIGRATION_BACK, back)
         .add(routes::FINISH_MIGRATION, finish)
 }
@@ -101,6 +105,8 @@ async fn start(
     let instance = settled.instances.get(&name).ok_or_else(|| no_instance(&name))?;
     let omissions = inherit::omissions(&settled, instance, (&request.from, &survey));
     survey.plan.warnings.splice(..0, omissions);
+    let costs = Shape::of(&settled, &name).map(|shape| of_start(&survey, &shape));
+    survey.plan.warnings.extend(costs.unwrap_or_default());
     let Survey { addresses, sentinels, master_name, mut plan, obstacles, enables_events, .. } =
         survey;
     let StartMigration { from, mut options, replace, force, dry_run, .. } = request;
@@ -158,6 +164,7 @@ async fn survey(app: &App, name: &str, request: &StartMigration) -> Result<Surve
         server: Box::new(request.from.clone()),
         options: request.options.clone(),
         nodes,
+        only_use: false,
     };
     migration::survey(controller, task).await
 }
@@ -236,8 +243,9 @@ async fn set_login(
     let Migration { server, options, .. } = find(&app, &name)?;
     let server = Box::new(server.with_login(&login).map_err(invalid)?);
     check_capability(&app, Capability::MigrationLogin, "another login for a migration")?;
-    let task = TransferTask::Survey { server, options, nodes: Vec::new() };
-    if let Err(error) = migration::survey(&app.controller, task).await
+    let task = TransferTask::Survey { server, options, nodes: Vec::new(), only_use: true };
+    let tried = tokio::time::timeout(LOOK_MAX, migration::survey(&app.controller, task));
+    if let Ok(Err(error)) = tried.await
         && is_login_refused(&error.message)
     {
         return Err(error.into());
@@ -269,15 +277,49 @@ async fn cutover(
     body: Bytes,
 ) -> JobAnswer {
     let request: SwitchMigration = parse_or_default(&body)?;
-    if !find(&app, &name)?.options.filter.is_all()
-        && !request.writers_stopped
-        && !request.stop_all_writers
-    {
+    check_filter(&find(&app, &name)?, &request)?;
+    switch(&app, &actor, &name, request, false).await
+}
+
+async fn check_cutover(
+    State(app): State<App>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<MigrationConsequences>, Failure> {
+    let (request, migration): (SwitchMigration, _) = (parse_or_default(&body)?, find(&app, &name)?);
+    check_filter(&migration, &request)?;
+    check_possible(
+        &app,
+        &name,
+        MigrationChange::Begin { goal: MigrationGoal::Prepare, is_cut_over: false },
+    )?;
+    let mut warnings = app
+        .controller
+        .with(|state, observed, now| {
+            let progress = view::status(state, observed, &name, now, true)?.progress?;
+            Some(Vec::from_iter(view::gap(&progress).into_iter().chain(view::skipped(&progress))))
+        })?
+        .unwrap_or_default();
+    warnings.extend(
+        migration::consequences(&app.controller, &migration, |usage| of_cutover(&request, usage))
+            .await,
+    );
+    Ok(Json(MigrationConsequences { warnings }))
+}
+
+/// Fails as the change would fail.
+fn check_possible(app: &App, name: &str, change: MigrationChange) -> Result<(), ApiError> {
+    let after = fit::after(&app.controller.consensus.state(), &[command(name, change)]);
+    after.map(drop).map_err(|it| refusal(&app.controller, it))
+}
+
+fn check_filter(migration: &Migration, request: &SwitchMigration) -> Result<(), ApiError> {
+    if !migration.options.filter.is_all() && !request.writers_stopped && !request.stop_all_writers {
         let text = "the migration has a filter, and the old server can only refuse the writes to all its keys";
         let hint = "stop the writers of the selected keys and say --writers-stopped, or say --stop-all-writers";
-        return Err(ApiError::new(ErrorCode::Conflict, text).hint(hint).into());
+        return Err(ApiError::new(ErrorCode::Conflict, text).hint(hint));
     }
-    switch(&app, &actor, &name, request, false).await
+    Ok(())
 }
 
 async fn back(
@@ -323,19 +365,39 @@ async fn switch(
     begin_job(app, operation, command(name, prepare)).await
 }
 
+async fn check_finish(
+    State(app): State<App>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<MigrationConsequences>, Failure> {
+    let (FinishMigration { without_cutover }, migration) =
+        (parse_or_default(&body)?, find(&app, &name)?);
+    check_possible(&app, &name, MigrationChange::End { without_cutover })?;
+    Ok(Json(MigrationConsequences { warnings: consequences_of_end(&app, &name, &migration).await }))
+}
+
+async fn consequences_of_end(app: &App, name: &str, migration: &Migration) -> Vec<String> {
+    match migration.is_cut_over {
+        true => migration::consequences(&app.controller, migration, of_finish).await,
+        false => {
+            vec![format!("later writes to {} will not reach instance {name}", migration.server)]
+        }
+    }
+}
+
 async fn finish(
     State(app): State<App>,
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Json<MigrationFinished>, Failure> {
     let FinishMigration { without_cutover } = parse_or_default(&body)?;
-    find(&app, &name)?;
+    let migration = find(&app, &name)?;
     let mut notes =
         app.controller.with(|state, observed, now| notes_at_end(state, observed, &name, now))?;
     let ended =
         commit(&app.controller, command(&name, MigrationChange::End { without_cutover })).await?;
-    notes.extend(
-        until_followed(&app, &name, ended.revision, FOLLOW_TIMEOUT).await.map_err(after_commit)?,
-    );
-    Ok(Json(MigrationFinished { notes }))
+    let followed = until_followed(&app, &name, ended.revision, FOLLOW_TIMEOUT);
+    let (followed, warnings) = tokio::join!(followed, consequences_of_end(&app, &name, &migration));
+    notes.extend(followed.map_err(after_commit)?);
+    Ok(Json(MigrationFinished { notes, warnings }))
 }

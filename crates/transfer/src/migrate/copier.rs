@@ -155,12 +155,14 @@ impl Copier {
         }
         if mode != Mode::Copy {
             let (mut differing, mut overwritten, rigor) = (Vec::new(), Vec::new(), self.rigor);
-            let spares = self.skips_unknown_types && !self.writes_instance;
-            let gates = if spares { self.gates } else { Gates::OPEN };
+            let (spares, mut spared) =
+                (self.skips_unknown_types && !self.writes_instance, Vec::new());
+            let gates = self.gates;
             self.each_copy(db, &wanted, |(sized, original), copy| {
                 // The old server has the only copy of a key that was left out.
-                if original.is_none() && copy.unfit(gates).is_some() {
-                    return;
+                if let Some((kind, _)) = copy.unfit(gates).filter(|_| spares && original.is_none())
+                {
+                    return spared.push(((db, sized.key.to_vec()), kind));
                 }
                 let found = difference(original, &copy, rigor);
                 match found {
@@ -177,6 +179,7 @@ impl Copier {
                     }
                 }
             })?;
+            spared.iter().for_each(|(key, kind)| note_skipped(backlog, key, kind));
             if let Some(file) = backlog.aside.as_ref().filter(|_| !overwritten.is_empty()) {
                 aside::append(file, db, &overwritten)?;
             }
@@ -195,11 +198,7 @@ impl Copier {
         let gates = if self.writes_instance { self.gates } else { Gates::OPEN };
         let why = match (found.unfit(gates), found) {
             (Some((kind, _)), _) if self.skips_unknown_types => {
-                if backlog.skipped.len() < SKIPPED_COUNT_MAX
-                    && backlog.skipped.insert((key.clone(), kind.clone()))
-                {
-                    tracing::warn!(db = key.0, key = %key.1.escape_ascii(), kind, "the migration leaves a key out");
-                }
+                note_skipped(backlog, key, &kind);
                 return Some(None);
             }
             (Some((_, why)), _) => why,
@@ -326,6 +325,14 @@ impl Copier {
             self.delay(&key, RETRY_AFTER);
             self.failed.entry(key).or_insert_with(|| Rc::clone(&self.last_reason));
         }
+    }
+}
+
+fn note_skipped(backlog: &mut Backlog, key: &Key, kind: &str) {
+    if backlog.skipped.len() < SKIPPED_COUNT_MAX
+        && backlog.skipped.insert((key.clone(), kind.to_owned()))
+    {
+        tracing::warn!(db = key.0, key = %key.1.escape_ascii(), kind, "the migration leaves a key out");
     }
 }
 

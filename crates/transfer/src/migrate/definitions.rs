@@ -160,13 +160,13 @@ pub(super) fn compare(
     Ok(all)
 }
 
-/// The commands that add the missing definitions, each with its database.
-pub(super) fn additions(differences: &Differences) -> Vec<(u16, Command)> {
+/// The commands that add the missing indexes and aliases, each with its database.
+pub(super) fn index_additions(differences: &Differences) -> Vec<(u16, Command)> {
     let addition = |(name, difference): (&Name, &Difference)| match difference {
         Difference::Missing(words) => Some((name.db, words.clone()?)),
         Difference::Changed | Difference::Extra => None,
     };
-    differences.iter().filter_map(addition).collect()
+    differences.iter().filter(|(name, _)| name.kind != Kind::Library).filter_map(addition).collect()
 }
 
 /// One sentence for each difference. `side` has the copies.
@@ -260,7 +260,7 @@ mod tests {
                 format!("only the copy has the {text} d"),
             ];
             assert_eq!(describe(&differences, "copy"), expect);
-            assert_eq!(additions(&differences).len(), 1);
+            assert_eq!(index_additions(&differences).len(), usize::from(kind != "library"));
             let search = Listing { is_refused: true, ..Listing::default() };
             assert!(Definitions { libraries: None, search }.differences(&copy).is_empty());
         }

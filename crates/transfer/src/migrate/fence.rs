@@ -12,9 +12,9 @@ use base::RedisVersion;
 use catalog::Flag;
 use remote::{Connection, Info, fence};
 
-use super::Halt;
 use super::server::{Layout, Server, at};
 use super::side::Master;
+use super::{Halt, writes};
 
 /// The most replicas that are contacted at once.
 const THREADS_COUNT_MAX: usize = 32;
@@ -197,9 +197,12 @@ fn lift_on_replicas(
 
 /// In Redis 5 and in early releases of Redis 6, scripts write in spite of the fence (redis/redis#10160).
 pub(super) fn check_scripts(master: &mut Master) -> Result<(), Halt> {
-    if master.info.major_version() >= 7
-        || !master.connection.ask(&["INFO", "commandstats"])?.concat().contains("cmdstat_eval")
-    {
+    if master.info.major_version() >= 7 {
+        return Ok(());
+    }
+    let statistics = Info::from(master.connection.ask(&["INFO", "commandstats"])?.concat());
+    let mut used = writes::calls(&statistics).filter(|(_, calls)| *calls > 0);
+    if !used.any(|(spec, _)| spec.is_some_and(|it| it.name.starts_with("eval"))) {
         return Ok(());
     }
     match master.call(&["EVAL", "return redis.pcall('PERSIST', 'pollux-migration-check')", "0"]) {
@@ -216,11 +219,11 @@ fn is_refusal(why: &str) -> bool {
 }
 
 /// A line of CLIENT LIST.
-struct ListedClient<'a>(&'a str);
+pub(super) struct ListedClient<'a>(pub(super) &'a str);
 
 impl ListedClient<'_> {
     /// The value of the field, or an empty text if the server does not show the field.
-    fn field(&self, name: &str) -> &str {
+    pub(super) fn field(&self, name: &str) -> &str {
         let mut fields = self.0.split(' ');
         fields.find_map(|it| it.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
     }

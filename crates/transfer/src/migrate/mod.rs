@@ -48,7 +48,7 @@ mod writes;
 
 pub(crate) use definitions::restore_definitions;
 pub use process::run_migration;
-pub(crate) use survey::survey;
+pub(crate) use survey::{survey, survey_use};
 
 /// A database, and the name of a key.
 type Key = (u16, Vec<u8>);

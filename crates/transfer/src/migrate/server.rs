@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api::{LOGIN_REFUSED, OldServer, ServerTls};
@@ -39,6 +39,8 @@ pub(super) struct Server {
     /// The address that answered last comes first in each list.
     pub(super) spec: OldServer,
     login: Login,
+    /// What [`Login::log_in_by_word`] has found.
+    is_word_a_user: OnceLock<bool>,
     /// The name of the connections in CLIENT LIST.
     pub(super) client_name: String,
     pub(super) signals: Arc<Signals>,
@@ -57,7 +59,13 @@ impl Server {
         let tls_name = given.map(|it| OldServer::split(it)).transpose()?.map(|it| it.0.to_owned());
         let (user, password) = (spec.user.clone(), spec.password.clone());
         let login = Login { tls, tls_name, user, password, timeout: CONNECT, ..Login::default() };
-        Ok(Server { spec: spec.clone(), login, client_name, signals })
+        Ok(Server {
+            spec: spec.clone(),
+            login,
+            is_word_a_user: OnceLock::new(),
+            client_name,
+            signals,
+        })
     }
 
     fn login(&self, address: &str) -> Result<Login, String> {
@@ -69,12 +77,15 @@ impl Server {
         let open = || {
             let login = self.login(address)?;
             let mut connection = login.connect(&self.signals)?;
-            let mut logged_in = login.log_in(&mut connection, LOGIN_REFUSED);
-            // The single word of `redis://WORD@host` may be the password of the default user.
-            if logged_in.is_err() && login.user == login.password {
-                logged_in = Login { user: String::new(), ..login.clone() }
-                    .log_in(&mut connection, LOGIN_REFUSED);
-            }
+            let is_word = !login.user.is_empty() && login.user == login.password;
+            let logged_in = match self.is_word_a_user.get() {
+                None if is_word => login
+                    .log_in_by_word(&mut connection, LOGIN_REFUSED)
+                    .map(|it| _ = self.is_word_a_user.set(it)),
+                Some(false) => Login { user: String::new(), ..login.clone() }
+                    .log_in(&mut connection, LOGIN_REFUSED),
+                Some(true) | None => login.log_in(&mut connection, LOGIN_REFUSED),
+            };
             match logged_in {
                 // For a server without a password, the single word of `rediss://NAME@host` is a user.
                 Err(why) if login.tls.is_some() && why.contains("without any password") => {}

@@ -246,13 +246,16 @@ impl<'s, 'o> Session<'s, 'o> {
     /// Whether the selected keys are proven to be as they were when the old server had the counts `former`.
     fn was_silent(&mut self, former: &[WriteCounts]) -> Result<bool, Halt> {
         let counts = self.write_counts()?;
-        if counts.iter().zip(former).all(|(now, former)| now.prove_silence(*former)) {
+        let writes =
+            Vec::from_iter(counts.iter().zip(former).map(|(now, former)| now.show_writes(*former)));
+        if writes.iter().all(|it| *it == Some(false)) {
             return Ok(true);
         }
-        if self.order().options.filter.is_all() && counts.iter().all(|it| it.are_shown()) {
+        // With a filter, the writes may be those of other applications.
+        if self.order().options.filter.is_all() && writes.contains(&Some(true)) {
             return Ok(false);
         }
-        // The counts may be those of other applications. A replication stream has every write, but events may not.
+        // A replication stream has every write, but events may not.
         if !self.backlog.is_inexact {
             return Ok(true);
         }
@@ -270,7 +273,7 @@ impl<'s, 'o> Session<'s, 'o> {
             // The stream has each change, and the snapshot has the libraries. Only the indexes from before are missing.
             Some(mirror) => {
                 let differences = definitions::compare(from, to, &KeyFilter::default())?;
-                mirror.insert(&definitions::additions(&differences)).map(|()| None)
+                mirror.insert(&definitions::index_additions(&differences)).map(|()| None)
             }
             None if is_cut_over || self.replayer.is_off => Ok(None),
             None => self.context.copy_definitions(from, to),

@@ -3,6 +3,7 @@
 mod cost;
 mod omissions;
 mod settings;
+mod usage;
 mod values;
 
 use std::collections::BTreeSet;
@@ -11,9 +12,11 @@ use std::sync::Arc;
 use api::{ADDRESSES_COUNT_MAX, CopyOptions, KeyFilter, OldServer, Survey};
 use base::clock::unix_ms;
 use base::patterns;
+use catalog::Flag;
 use remote::{Connection, Info, fence};
 use wire::resp::response::Response;
 
+pub(crate) use self::usage::survey_use;
 use super::definitions::{self, Difference};
 use super::feed::{EVENTS_PATTERN, EVENTS_SETTING};
 use super::read::{shortened, time_of};
@@ -26,6 +29,7 @@ use crate::keys::{Running, link};
 const SKEW_MS_MAX: u64 = 1000;
 /// A smaller backlog holds the writes of only a moment.
 const BACKLOG_BYTES_MIN: u64 = 16 << 20;
+const CLIENT_NAME: &str = "pollux-migration-check";
 const NAMED_COUNT_MAX: usize = 20;
 /// The search for selected keys ends after this many pages of SCAN.
 const SEARCHED_PAGES_MAX: usize = 400;
@@ -36,7 +40,7 @@ pub(crate) fn survey(
     options: &CopyOptions,
     instance: Running<'_>,
 ) -> Result<Survey, String> {
-    let mut server = Server::new(spec, "pollux-migration-check".to_owned(), Arc::default())?;
+    let mut server = Server::new(spec, CLIENT_NAME.to_owned(), Arc::default())?;
     find_sentinels(&mut server)?;
     let layout = server.layout()?;
     let mut side = Side::of_server(&server, &layout, false)?;
@@ -49,6 +53,7 @@ pub(crate) fn survey(
     }
     let mut survey = Survey { addresses, sentinels, master_name, ..Survey::default() };
     survey.plan.server = describe(&side, layout.is_cluster)?;
+    survey.cluster_masters = if layout.is_cluster { side.masters.len() } else { 0 };
     survey.plan.keys = side.sum(Info::keys);
     survey.plan.data_bytes = side.sum(method::data_bytes);
     survey.version =
@@ -61,7 +66,7 @@ pub(crate) fn survey(
         check_feed(master, server.connect(&address)?, &mut survey).map_err(at(&address))?;
         survey.maxmemory =
             survey.maxmemory.saturating_add(maxmemory(master).map_err(at(&address))?);
-        check_use(master, &mut survey.plan.warnings).map_err(at(&address))?;
+        check_use(master, &mut survey).map_err(at(&address))?;
     }
     survey.plan.warnings.extend(check_selection(&mut side, &options.filter)?);
     let search = indexes::list(&mut side, &options.filter)?;
@@ -166,6 +171,7 @@ fn check_selection(side: &mut Side, filter: &KeyFilter) -> Result<Option<String>
         }
     }
     let nothing = (!has_key).then(|| "--db, --keys and --exclude select no key".to_owned());
+    let unmatched = Vec::from_iter(unmatched.iter().map(|it| it.replace('\n', "\\n")));
     Ok(patterns::warning(&unmatched).or(nothing).map(|text| match pages {
         SEARCHED_PAGES_MAX => format!("{text} among the first {} keys", pages * scan::BATCH_KEYS),
         _ => text,
@@ -254,7 +260,8 @@ fn allows_psync(master: &Master, connection: &mut Connection) -> Result<bool, St
 }
 
 /// Warns of modules, of commands that Pollux lacks, of a wrong clock, and of missing rights for the cutover.
-fn check_use(master: &mut Master, warnings: &mut Vec<String>) -> Result<(), String> {
+fn check_use(master: &mut Master, survey: &mut Survey) -> Result<(), String> {
+    let warnings = &mut survey.plan.warnings;
     let modules = master.info.fields().filter(|(name, _)| *name == "module");
     // Redis 8 and Valkey 9 list parts of themselves as modules. JSON documents are copied, and search has no keys.
     let mut modules = Vec::from_iter(modules.filter_map(|(_, it)| Info::part(it, "name")));
@@ -272,6 +279,12 @@ fn check_use(master: &mut Master, warnings: &mut Vec<String>) -> Result<(), Stri
     let statistics = Info::from(
         connection.ask_if_allowed(&["INFO", "commandstats"])?.unwrap_or_default().concat(),
     );
+    for (name, counts) in statistics.fields() {
+        let spec = name.strip_prefix("cmdstat_").and_then(|it| catalog::find_full(it.as_bytes()));
+        if spec.is_some_and(|it| !it.has(Flag::Admin) && it.name != "cluster|nodes") {
+            survey.statistics += &format!("{name}:{counts}\n");
+        }
+    }
     let used = statistics
         .fields()
         .filter_map(|(name, _)| name.strip_prefix("cmdstat_")?.split('|').next());

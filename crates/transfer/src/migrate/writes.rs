@@ -32,15 +32,17 @@ impl WriteCounts {
         }
     }
 
-    /// Whether no client has changed data since `former`. One count that stands still is enough: a worker that polls an empty
-    /// queue raises only the calls, and expiry at most the changes.
-    pub(super) fn prove_silence(self, former: WriteCounts) -> bool {
-        self.changes.is_some() && self.changes == former.changes
+    /// Whether a client has changed data since `former`. `None`: the counts do not tell.
+    /// A worker that polls an empty queue raises only the calls, and expiry or a save at most the changes.
+    pub(super) fn show_writes(self, former: WriteCounts) -> Option<bool> {
+        // A server that does not count its changes may show 0 all the time.
+        let is_counted = self.changes.is_some_and(|(count, _)| count > 0);
+        if is_counted && self.changes == former.changes
             || self.calls.is_some() && self.calls == former.calls
-    }
-
-    pub(super) fn are_shown(self) -> bool {
-        self.changes.is_some() || self.calls.is_some()
+        {
+            return Some(false);
+        }
+        (self.changes != former.changes && self.calls.is_some()).then_some(true)
     }
 }
 
@@ -70,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_count_that_stands_still_proves_silence() {
+    fn one_count_proves_silence_and_both_prove_writes() {
         let counts = |(changes, calls): (&str, &str)| {
             let info = Info::from(format!("rdb_changes_since_last_save:{changes}"));
             WriteCounts::of(
@@ -79,15 +81,16 @@ mod tests {
             )
         };
         for (former, now, expect) in [
-            (("1", "incr 1"), ("2", "incr 2"), false),
-            (("1", "lpop 1"), ("1", "lpop 2"), true),
-            (("1", "get 1"), ("2", "get 2"), true),
-            (("1", "ts.add 1"), ("2", "ts.add 2"), false),
-            (("", "del 1"), ("", "del 2"), false),
-            (("1", ""), ("0", ""), false),
-            (("", ""), ("", ""), false),
+            (("1", "incr 1"), ("2", "incr 2"), Some(true)),
+            (("1", "lpop 1"), ("1", "lpop 2"), Some(false)),
+            (("1", "get 1"), ("2", "get 2"), Some(false)),
+            (("1", "ts.add 1"), ("2", "ts.add 2"), Some(true)),
+            (("0", "set 1"), ("0", "set 2"), None),
+            (("", "lpop 1"), ("", "lpop 2"), None),
+            (("1", ""), ("2", ""), None),
+            (("", ""), ("", ""), None),
         ] {
-            assert_eq!(counts(now).prove_silence(counts(former)), expect, "{former:?} {now:?}");
+            assert_eq!(counts(now).show_writes(counts(former)), expect, "{former:?} {now:?}");
         }
     }
 }

@@ -1,10 +1,12 @@
 // The dialogs that start, switch and end a migration.
 import * as migration from "../api/migration.js";
 import * as format from "../core/format.js";
-import { h } from "../core/view.js";
+import { h, part } from "../core/view.js";
 import { facts, note, prose } from "../parts/basics.js";
 import { ask } from "../parts/form.js";
+import { Preview } from "../parts/preview.js";
 import { runJob, toast } from "../parts/toast.js";
+import * as fit from "./fit.js";
 
 /** @typedef {import("../parts/form.js").Field} Field */
 
@@ -203,6 +205,17 @@ function switched({ writes_to, warnings, comparison: { differing, set_aside } })
 /** @param {import("../parts/form.js").Values} values */
 const switchRequest = ({ timeout, force }) => ({ timeout_ms: Number(timeout) * 1000, force: force === true });
 
+/** @param {import("../parts/form.js").Values} values */
+const writersOf = ({ writers }) => ({ writers_stopped: writers === "stopped", stop_all_writers: writers !== "stopped" });
+
+/**
+ * Shows what a step would stop.
+ * @param {string} of
+ * @param {() => Promise<Api.MigrationConsequences>} load
+ */
+const consequences = (of, load) =>
+  part(Preview, { of, load, show: (/** @type {Api.MigrationConsequences} */ found) => fit.warnings(found.warnings) });
+
 /** @param {string} name */
 export const cutover = (name) =>
   ask(`Move the writes to ${name}`, {
@@ -218,12 +231,13 @@ export const cutover = (name) =>
       },
       ...SWITCH,
     ],
-    about: () => h("p", null, "All keys are compared first. Afterwards the old server follows the instance."),
+    about: (values) => [
+      h("p", null, "All keys are compared first. Afterwards the old server follows the instance."),
+      consequences(JSON.stringify(writersOf(values)), () => migration.checkCutover(name, writersOf(values))),
+    ],
     submit: "Cut over",
-    run: (values) => {
-      const writers = { writers_stopped: values.writers === "stopped", stop_all_writers: values.writers === "fence" };
-      return runJob("The writes move", migration.cutover(name, { ...switchRequest(values), ...writers }), switched);
-    },
+    run: (values) =>
+      runJob("The writes move", migration.cutover(name, { ...switchRequest(values), ...writersOf(values) }), switched),
   });
 
 /** @param {string} name */
@@ -244,7 +258,10 @@ export const finish = (name, isCutOver) =>
     fields: [],
     about: () =>
       isCutOver
-        ? h("p", null, "The old server no longer follows, so the way back closes.")
+        ? [
+            h("p", null, "The old server no longer follows, so the way back closes."),
+            consequences(name, () => migration.checkFinish(name, {})),
+          ]
         : note("down", h("p", null, `There was no cutover. ${name} takes writes with the keys that it has.`)),
     submit: "End it",
     danger: !isCutOver,

@@ -1,5 +1,5 @@
 // Requests about the migration into an instance.
-import { get, patch, post, put } from "../core/api.js";
+import { get, patch, post } from "../core/api.js";
 
 export const status = (/** @type {string} */ name) => get("/v1/instances/{name}/migration", { name });
 /**
@@ -16,7 +16,7 @@ export const change = (name, request) => patch("/v1/instances/{name}/migration",
  * @param {string} name
  * @param {Api.MigrationLogin} from
  */
-export const setLogin = (name, from) => put("/v1/instances/{name}/migration/login", { name }, { from });
+export const setLogin = (name, from) => post("/v1/instances/{name}/migration/login", { name }, { from });
 /**
  * @param {string} name
  * @param {Api.VerifyMigration} request
@@ -37,3 +37,13 @@ export const back = (name, request) => post("/v1/instances/{name}/migration/back
  * @param {Api.FinishMigration} request
  */
 export const finish = (name, request) => post("/v1/instances/{name}/migration/finish", { name }, request);
+/**
+ * @param {string} name
+ * @param {Api.SwitchMigration} request
+ */
+export const checkCutover = (name, request) => post("/v1/instances/{name}/migration/cutover/check", { name }, request);
+/**
+ * @param {string} name
+ * @param {Api.FinishMigration} request
+ */
+export const checkFinish = (name, request) => post("/v1/instances/{name}/migration/finish/check", { name }, request);

@@ -48,10 +48,10 @@ pub(super) fn open<'s, 'o>(
     let old = Side::of_server(&server, &layout, order.fence == Some(true) && !is_paused)?;
     let masters = with_slots(&order);
     let mut instance = instance_side(context, &masters, signals)?;
-    if !order.is_cut_over || backlog.closed_gates.is_none() {
+    if !order.is_cut_over {
         let closed = instance.closed_gates()?;
         // Keys that were left out may fit now.
-        if backlog.closed_gates.replace(closed.clone()).is_some_and(|former| former != closed) {
+        if backlog.closed_gates.replace(closed.clone()) != Some(closed) {
             backlog.context.clear();
         }
     }
@@ -84,7 +84,9 @@ pub(super) fn open<'s, 'o>(
     }
     let audit = (!from.has_offsets).then(|| Audit::new(&mut from)).transpose()?;
     let mut copier = Copier::new(from, to, !order.is_cut_over);
-    copier.gates = Gates::of(|name| !backlog.closed_gates.iter().flatten().any(|it| it == name));
+    // A process on another host does not know which types were left out, so it spares both.
+    copier.gates =
+        Gates::of(|name| backlog.closed_gates.as_ref().is_some_and(|it| !it.contains(name)));
     let session = Session::new(context, backlog, (server, layout), copier);
     Ok(Session { feeds, replayer, snapshots, audit, ..session })
 }

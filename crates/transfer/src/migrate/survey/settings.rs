@@ -30,6 +30,18 @@ const TAKEN: [&str; 14] = [
 /// Defaults of some releases of Redis or Valkey that are not those of Pollux.
 const OTHER_DEFAULTS: [(&str, &str); 3] =
     [("appendonly", "no"), ("io-threads", "1"), ("propagation-error-behavior", "ignore")];
+/// Only Valkey has these defaults, as of 9.1.
+const VALKEY_DEFAULTS: [(&str, &str); 9] = [
+    ("hide-user-data-from-log", "yes"),
+    ("lazyfree-lazy-eviction", "yes"),
+    ("lazyfree-lazy-expire", "yes"),
+    ("lazyfree-lazy-server-del", "yes"),
+    ("lazyfree-lazy-user-del", "yes"),
+    ("lazyfree-lazy-user-flush", "yes"),
+    ("repl-backlog-size", "10485760"),
+    ("replica-lazy-flush", "yes"),
+    ("syslog-ident", "valkey"),
+];
 /// The reply of COMMAND INFO has subcommands, their keys, and the rules that find those keys.
 const COMMAND_DEPTH_MAX: usize = 12;
 
@@ -38,6 +50,9 @@ pub(super) fn read(master: &mut Master, survey: &mut Survey) -> Result<(), Strin
     let all =
         BTreeMap::from_iter(words.as_chunks::<2>().0.iter().cloned().map(<(String, String)>::from));
     survey.changed_params = all.iter().filter_map(|(name, value)| changed(name, value)).collect();
+    if master.info.field("valkey_version").is_some() {
+        survey.changed_params.retain(|name, value| !VALKEY_DEFAULTS.contains(&(name, value)));
+    }
     // A hosted service may answer only for the names that it allows.
     for pattern in TAKEN {
         let words = master.connection.list(&["CONFIG", "GET", pattern])?;

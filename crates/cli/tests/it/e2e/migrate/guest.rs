@@ -38,7 +38,19 @@ fn own_libraries_stay_and_the_way_back_lifts_every_fence() {
     assert!(plan.contains("the same names: own") && plan.contains("three reads"), "{plan}");
     send(&old, "FUNCTION DELETE v1; FUNCTION DELETE gone");
     load(&old, "v2", "add");
-    site.run_line("migrate cutover default --stop-all-writers");
+    send(&old, "ACL SETUSER default -eval");
+    let cutover = "migrate cutover default --stop-all-writers";
+    let plan = site.run_line(&format!("{cutover} --dry-run"));
+    assert!(plan.contains("no way back while the old server refuses EVAL"), "{plan}");
+    send(&old, "ACL SETUSER default +eval");
+    let mut subscriber = Client::connect(&old).unwrap();
+    subscriber.say("SUBSCRIBE news");
+    let told = site.run_line(cutover);
+    assert!(told.contains("do not reach 1 subscriber") && !told.contains("no way back"), "{told}");
+    let mut reader = Client::connect(&replicas[0].address()).unwrap();
+    reader.say("GET cart:1");
+    let plan = site.run_line("migrate finish default --dry-run");
+    assert!(plan.contains("1 client (127.0.0.1) last read from the old server"), "{plan}");
     assert_eq!([text(&new, "FCALL add 0"), text(&new, "FCALL shared 0")], ["v2", "own"]);
     assert_eq!(text(&new, "FCALL unused 0"), "ERR");
 

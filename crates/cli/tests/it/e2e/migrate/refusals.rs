@@ -1,9 +1,10 @@
 //! A migration says "equal" and "cut over" only when that is true, and destroys no key that it was not given.
 
+use rustix::process::Signal;
 use testkit::client::Client;
 use testkit::cluster::list;
 use testkit::differential::{Peer, RedisServer};
-use testkit::site::Site;
+use testkit::site::{Site, kill, signal};
 use testkit::wait::eventually;
 
 use super::load::Load;
@@ -195,6 +196,13 @@ fn a_document_that_the_instance_does_not_take_is_named_and_stays_on_the_old_serv
     site.run_line("migrate set default --skip-unknown-types");
     assert!(site.run_line("migrate cutover default").contains("1 keys of unknown types stay"));
     site.run_line("instance set default enable-json=yes");
+    // As on another host, the next process has no backlog.
+    let process = eventually("the process", || super::sources::copier(&site));
+    signal(process, Signal::STOP);
+    let files = std::fs::read_dir(site.data().join("agent")).unwrap().flatten();
+    let backlogs = files.filter(|it| it.file_name().to_string_lossy().starts_with("migration-"));
+    assert_ne!(backlogs.map(|it| std::fs::remove_file(it.path()).unwrap()).count(), 0);
+    kill(process);
     site.run_line("migrate back default");
     assert_eq!(text(old, "JSON.GET doc"), "1");
     wait_for(&site.endpoint(), "JSON.GET doc", "1");

@@ -329,6 +329,7 @@ fn a_new_instance_takes_users_settings_and_functions_over_tls() {
     // A user that equals its password may be the password of the default user.
     site.run_line(&format!("migrate set shop --from rediss://s3cret2:s3cret2@{tls}"));
     site.run_line("migrate back shop");
+    assert!(!text(&old.address(), "AUTH s3cret2; ACL LOG").contains("s3cret"));
     assert_eq!(text(&old.address(), "AUTH s3cret2; GET late"), "1");
     let shown = ["status", "audit", "events", "operation list", "migrate status shop"]
         .map(|it| json(&site, it).to_string());
