@@ -351,7 +351,7 @@ impl ExecutionContext<'_> {
         self.keys.end_call(is_quoted, args);
         (self.keys.removes_due, self.keys.only_reads) = (false, false);
         let op = self.keys.end_command();
-        if self.keys.has_removed_many() {
+        if self.keys.removed().weight() != 0 {
             let Node { removals, env, front, .. } = &mut *self.node;
             removals.note_command(env, self.keys, front, token, spec, op_before);
         }

@@ -700,6 +700,7 @@ impl Executor {
             }
             self.look_after_clients();
             self.wake_claimers();
+            self.node.removals.beat(&self.node.env, &self.keys);
             self.node.notify_agent(&self.keys);
             self.node.front.proxies.expire(monotonic_clock());
             self.node.front.send_to_proxies();

@@ -112,6 +112,8 @@ capabilities! {
     Bloom = "bloom", [Agent, Node, Proxy];
     /// The Raft command that gives a migration another login for its old server.
     MigrationLogin = "migration-login", [];
+    /// The Raft command for an event that has the time of its removal of keys.
+    RemovalTime = "removal-time", [];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -288,6 +288,16 @@ impl State {
         Ok(Some(self.leave_instance_event(at, EventKind::BackupTrouble, instance, message)))
     }
 
+    pub(crate) fn note_timed_removals(
+        &mut self,
+        instance: &str,
+        removals: &BTreeMap<ShardId, Removal>,
+    ) -> Result<Option<u64>, Rejected> {
+        let first_ms = removals.values().map(|removal| removal.at_ms.0).min().unwrap_or(0);
+        let undo = if self.globals.contains_key(instance) { Undo::AllRegions } else { Undo::Exact };
+        self.note_removals(UnixMs(first_ms.saturating_sub(1)), instance, removals, undo)
+    }
+
     /// One event for all shards that the command went to. It names the command that undoes it.
     pub(crate) fn note_removals(
         &mut self,

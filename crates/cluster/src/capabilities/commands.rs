@@ -182,6 +182,7 @@ impl Command {
             }
             Command::ChangeGlobal(_) => Capability::Regions.into(),
             Command::NoteGlobalRemovals { .. } => Capability::GlobalUndo.into(),
+            Command::NoteTimedRemovals { .. } => Capability::RemovalTime.into(),
             Command::ForgetLostHost { .. } => Capability::HostTakeover.into(),
             Command::BeginParallelMove { .. } => Capability::ParallelMoves.into(),
             Command::LeaveTimeline { .. } => Capability::NewerArchive.into(),

@@ -130,6 +130,9 @@ impl State {
             Command::NoteGlobalRemovals { instance, removals } => {
                 self.note_removals(at, instance, removals, Undo::AllRegions)
             }
+            Command::NoteTimedRemovals { instance, removals } => {
+                self.note_timed_removals(instance, removals)
+            }
             Command::ForgetLostHost { host } => self.forget_lost_host(host),
             Command::LeaveTimeline { instance, timeline } => {
                 self.leave_timeline(at, instance, *timeline)

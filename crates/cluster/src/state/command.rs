@@ -559,6 +559,11 @@ pub enum Command {
         to: (ShardId, Epoch),
         slots: SlotSet,
     },
+    /// One mistake removed many keys from these shards. The event has the time before the first removal.
+    NoteTimedRemovals {
+        instance: String,
+        removals: BTreeMap<ShardId, Removal>,
+    },
 }
 
 /// What applying a command did.

@@ -472,8 +472,14 @@ fn people_hear_once_who_removed_many_keys_and_how_to_undo_it() {
 
     let mut state = sharded::world();
     let removals = [(0, removal(7, 1_795_263_296_789)), (2, removal(9, 1_795_263_296_795))];
+    let mut timed = state.clone();
     apply(&mut state, note("shop", &removals)).expect("news");
     let told = message(&state);
+    let removals = removals.map(|(id, it)| (ShardId(id), it)).into();
+    apply(&mut timed, Command::NoteTimedRemovals { instance: "shop".into(), removals })
+        .expect("news");
+    let at_ms = timed.events.back().map(|event| event.at_ms.0);
+    assert_eq!((message(&timed), at_ms), (message(&state), Some(1_795_263_296_788)));
     assert!(told.contains("removed 20 of 24 keys"), "{told}");
     let place =
         "--at 2026-11-21T12:14:56.788Z --shard-ops shard-0:1-7,shard-2:1-9 --timeline shard-0";

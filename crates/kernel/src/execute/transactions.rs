@@ -23,7 +23,9 @@ use crate::command::transaction::{has_watch_changed, run_queued};
 use crate::command::{Args, CmdResult, CommandContext, Handler, NodeContext, Queued, Stop};
 use crate::eviction::Room;
 use crate::keyspace::Keyspace;
+use crate::node::Node;
 use crate::node::transactions::{Caller, HeldResponse, RegroupRound, WaitingStep};
+use crate::removals::Source;
 use crate::script::run::call_handler;
 use crate::sharding::Standing;
 use crate::tracking::Current;
@@ -279,7 +281,7 @@ impl ExecutionContext<'_> {
         if let Some(user) = self.node.front.acl.user(&step.client.user) {
             session.log_in(user);
         }
-        self.keys.begin_command();
+        let op_before = self.keys.begin_command();
         self.keys.begin_recording(Some(id));
         self.keys.shown_us = wall_clock_micros();
         let was_proxied = mem::replace(&mut session.is_proxied, true);
@@ -294,6 +296,9 @@ impl ExecutionContext<'_> {
                 step.work.commands.iter().map(|it| self.run_command(&mut session, it)).collect()
             }
         };
+        let remover = step.work.commands.last().filter(|_| self.keys.removed().weight() != 0);
+        let remover =
+            remover.and_then(|it| it.words.first().cloned()).zip(Some(step.client.address));
         (session.is_proxied, session.runs_transaction) = (was_proxied, false);
         mem::swap(&mut session.name, &mut step.client.name);
         if let Some(address) = own_address {
@@ -310,6 +315,11 @@ impl ExecutionContext<'_> {
             session.waits_for_op = op;
         }
         self.node.front.clients.put_session(session);
+        if let Some((command, client)) = remover {
+            let Node { removals, env, front, .. } = &mut *self.node;
+            let source = Source { token, command: &command, step_client: Some(client) };
+            removals.note((env, self.keys, front), source, op_before);
+        }
         self.node.participant.stepped_at = Some(now);
         if let Some(round) = self.node.participant.round.as_mut().filter(|it| it.id == id) {
             round.ended = now;

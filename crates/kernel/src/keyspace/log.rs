@@ -50,6 +50,12 @@ impl Keyspace {
         self.log.as_ref().map_or(0, |log| log.position().opid)
     }
 
+    /// What the running or the last command has removed.
+    #[inline]
+    pub(crate) fn removed(&self) -> Removed {
+        self.removed
+    }
+
     /// What follows until [`Keyspace::end_command`] is one atomic group. Returns the newest op.
     #[inline]
     pub(crate) fn begin_command(&mut self) -> u64 {

@@ -93,10 +93,8 @@ impl Replication {
     /// One look at the node at `now`; the nonce names this instant.
     pub(crate) fn state(&mut self, node: &Node, keys: &Keyspace, now: Tick) -> NodeState {
         let (owner, position) = (self.identity.owner, self.position(keys));
-        let (written, durable) = match keys.log() {
-            Some(log) => (log.written(), log.durable()),
-            None => (position.opid, position.opid),
-        };
+        let (written, durable) =
+            keys.log().map_or((position.opid, position.opid), |log| (log.written(), log.durable()));
         let (phase, phase_percent) = self.phase();
         let script = node.scripts.running.as_ref().filter(|script| script.is_busy);
         let (clock, disk) = (node.env.clock.facts(), node.env.disk.facts(awake_clock()));
@@ -171,6 +169,7 @@ impl Replication {
             access: Some(node.front.access.version()),
             moves: node.moves.report(keys, self),
             removals: node.removals.list(keys.now()),
+            removal_runs: node.removals.runs(keys.now()),
             error: self.error.clone(),
         }
     }

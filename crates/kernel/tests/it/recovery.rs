@@ -119,6 +119,15 @@ fn commands_that_take_many_keys_are_told_with_the_op_before_them() {
     // Nothing was there.
     assert_eq!(text(&call(&mut client, "FLUSHALL")), "OK");
     assert_eq!(agent.state().removals.len(), told);
+
+    assert_eq!(text(&call(&mut client, &format!("MSET{fill}"))), "OK");
+    let before = agent.state().position();
+    // In one piece, so that a stall cannot divide the run.
+    client
+        .send((0..1000).map(|key| format!("DEL k{key}\r\n")).collect::<String>().as_bytes())
+        .unwrap();
+    let removals = agent.until(|state| state.removals.len() > told).removals;
+    assert_eq!((removals[told].before, removals[told].keys), (before, 1000));
 }
 
 /// Number of the newest cut in the log of a node; 0: there is none.

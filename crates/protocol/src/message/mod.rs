@@ -14,9 +14,9 @@ mod top_keys;
 pub use moves::{MoveOrder, MoveState, MoveTask};
 pub use node::{
     DISK_WELL_AGAIN_MS, DirectClients, DiskRoom, DiskState, FullSync, LinkState, NodePhase,
-    NodeRole, NodeState, Removal, ReplicaState, ScrubState, SyncState, Usage,
+    NodeRole, NodeState, Removal, RemovalRun, ReplicaState, ScrubState, SyncState, Usage,
 };
-pub use proxy::{ProxyOrder, ProxyState};
+pub use proxy::{LARGE_KEY_PREFIX, ProxyOrder, ProxyState};
 pub use reservation::{KeyFilter, Reservation};
 pub use settings::{ChangeRequest, ChangeUser, NodeSettings};
 pub use source::{

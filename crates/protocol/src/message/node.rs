@@ -147,6 +147,9 @@ pub struct NodeState {
     /// Commands that took many keys at once: the newest of the last hour.
     #[serde(default)]
     pub removals: Vec<Removal>,
+    /// The recent runs of removals, also those that are too small for `removals`. Other shards may have the rest of a run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removal_runs: Vec<RemovalRun>,
     /// Memory that its process has, which only its agent can tell; 0: not known.
     #[serde(default)]
     pub memory_bytes: u64,
@@ -238,6 +241,7 @@ impl NodeState {
             global: None,
             global_order: None,
             removals: Vec::new(),
+            removal_runs: Vec::new(),
             direct_clients: None,
             memory_bytes: 0,
             usage: None,
@@ -316,7 +320,22 @@ impl Usage {
     }
 }
 
-/// A command that removed many keys at once.
+/// Commands that have removed keys one after another, while the shard has shrunk.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RemovalRun {
+    /// The sum of the commands. Position and time are those before the first command.
+    pub removal: Removal,
+    /// When the shard last shrank.
+    pub until_ms: UnixMs,
+    /// More commands may follow at any moment.
+    pub is_active: bool,
+    /// Each command has removed only a few keys, and no client has listed keys. So workers may have emptied a queue.
+    pub may_be_jobs: bool,
+    /// The shard has served enough pops for these jobs, so it has their queue.
+    pub has_queue: bool,
+}
+
+/// A command, or a run of commands, that removed many keys. Raft commands contain this type, so its fields never change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Removal {
     /// The last op before the command, as `pollux restore --op` takes it.

@@ -72,3 +72,6 @@ pub struct ProxyState {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub spread_queues: BTreeMap<String, u64>,
 }
+
+/// In a [`ProxyState::regroup_error`], the prefix of a key that is too large to move follows these words.
+pub const LARGE_KEY_PREFIX: &str = ". Its name begins with ";

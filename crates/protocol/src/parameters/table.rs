@@ -306,7 +306,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("loglevel", Kind::Choice(&["debug", "verbose", "notice", "warning", "nothing"]), "notice").about("how much `pollux server` logs"),
     row("lua-enable-deprecated-api", BOOL, "no").at_start().hidden().alias("lua-enable-insecure-api").about("whether scripts have `setfenv`, `getfenv` and `newproxy`, with which they can change what names mean for others; shown by its whole name only"),
     row("lua-memory-limit", memory(16 << 20, SIGNED_MAX), "1073741824").about("Pollux only: bytes that the interpreter of scripts may take, and as many that of functions: a script that asks for more fails with `not enough memory`; at least 16 MiB"),
-    row("mass-removal-percent", int(0, 100), "10").about("Pollux only: a command, transaction or script that removes at least 100 keys, and this share of all keys of its shard, becomes an event that names the command to [undo it](backup.md#keys-were-deleted), and so does each FLUSHALL and FLUSHDB; `0`: none"),
+    row("mass-removal-percent", int(0, 100), "10").about("Pollux only: a command, or a run of commands, that removes at least 100 keys, and this share of all keys of its shard, becomes an event that names the command to [undo it](backup.md#keys-were-deleted), and so does each FLUSHALL and FLUSHDB; `0`: none"),
     row("masterauth", TEXT, "").secret().alias("primaryauth").about("password for a master of Redis (REPLICAOF of `pollux server`)"),
     row("masteruser", TEXT, "").secret().alias("primaryuser").about("user for a master of Redis; empty: the default user"),
     row("max-new-connections-per-cycle", int(1, 1000), "10").about("no effect: at most 256 are taken from a listener per turn"),
