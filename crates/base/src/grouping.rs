@@ -20,6 +20,10 @@ use crate::{Slot, SlotSet};
 /// Each command compares its keys with all prefixes.
 const PREFIXES_MAX: usize = 16;
 const PREFIX_BYTES_MAX: usize = 64;
+/// The first prefix of a [remnant](KeyGroup::remnant) is this text and a number.
+const REMNANT_MARK: &str = "!kept-";
+/// Each slot has such a prefix with a number below this bound.
+const REMNANT_NUMBERS: u32 = 1_000_000;
 
 /// Prefixes whose keys share a slot.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -38,6 +42,26 @@ impl KeyGroup {
         prefixes.dedup_by(|next, previous| next.starts_with(previous.as_str()));
         let slot = Slot::of(prefixes.first()?.as_bytes());
         prefixes.iter().all(|it| KeyGroups::is_prefix(it)).then_some(KeyGroup { prefixes, slot })
+    }
+
+    /// A *remnant*: a group that leaves the keys with this prefix in the slot of a former group.
+    ///
+    /// The first prefix of a remnant only selects the slot. So all versions that know key groups can read a remnant.
+    pub fn remnant(slot: Slot, prefix: &str) -> Option<KeyGroup> {
+        let mut marks = (0..REMNANT_NUMBERS).map(|number| format!("{REMNANT_MARK}{number}:"));
+        let mark = marks.find(|it| Slot::of(it.as_bytes()) == slot)?;
+        KeyGroup::of([&mark, prefix]).filter(|group| group.slot == slot)
+    }
+
+    pub fn is_remnant(&self) -> bool {
+        self.prefixes[0].starts_with(REMNANT_MARK)
+    }
+
+    /// The longest valid prefix that matches the key. It is empty if there is none.
+    pub fn longest_prefix(key: &[u8]) -> &str {
+        let text = hash_tag(key).utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        let ends = text.char_indices().map(|(at, it)| at + it.len_utf8());
+        &text[..ends.take_while(|end| KeyGroups::is_prefix(&text[..*end])).last().unwrap_or(0)]
     }
 
     pub fn prefixes(&self) -> impl Iterator<Item = &str> {
@@ -224,7 +248,7 @@ impl Grouping {
     /// Whether `next` gives the key another slot. Most keys are in no group, and need no checksum for that.
     pub fn moves(&self, key: &[u8], next: &Grouping) -> bool {
         let hashed = hash_tag(key);
-        let mut groups = self.ranges().iter().chain(next.ranges()).flat_map(|(_, it)| it.iter());
+        let mut groups = self.groups().chain(next.groups());
         groups.any(|group| group.matches(hashed)) && self.slot_of(key) != next.slot_of(key)
     }
 
@@ -255,6 +279,11 @@ impl Grouping {
     /// Whether the group is in force for all plain slots.
     pub fn has_formed(&self, group: &KeyGroup) -> bool {
         self.ranges().iter().all(|(_, groups)| groups.contains(group))
+    }
+
+    /// The groups that are in force for any plain slot. A group may come more than once.
+    pub fn groups(&self) -> impl Iterator<Item = &KeyGroup> {
+        self.ranges().iter().flat_map(|(_, groups)| groups.iter())
     }
 
     /// This grouping, but with `groups` in a range of plain slots.
@@ -320,6 +349,22 @@ mod tests {
         }
         for text in ["a*;0;", "a*;16384;", "a*;7", "a*;7;;7;b*"] {
             assert_eq!(Grouping::parse(text.as_bytes()), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_remnant_keeps_one_key_in_any_slot() {
+        let slots = (0..REMNANT_NUMBERS).map(|it| format!("{REMNANT_MARK}{it}:"));
+        assert_eq!(SlotSet::from_iter(slots.map(|it| Slot::of(it.as_bytes()))), SlotSet::all());
+        let former = grouping("job:*");
+        let keys: [(&[u8], &str); 3] =
+            [(b"job:log", "job:log"), (b"a{job:7}", "job:7"), (b"job:a b\xff", "job:a")];
+        for (key, prefix) in keys {
+            assert_eq!(KeyGroup::longest_prefix(key), prefix);
+            let remnant = KeyGroup::remnant(former.slot_of(key), prefix).unwrap();
+            let next = grouping(&remnant.to_string());
+            assert!(remnant.is_remnant() && !former.moves(key, &next));
+            assert!(former.moves(b"job:1", &next));
         }
     }
 

@@ -1,11 +1,11 @@
-//! Estimates the sizes of key groups from samples, for `keep-together-auto`.
+//! Measures the sizes of key groups for `keep-together-auto`: small groups exactly, and large groups by samples.
 //!
 //! A group that has formed is a slot, whose keys a node can count. The keys of any other group are spread evenly over all
 //! slots, so the first keys of a scan are a sample.
 
 use api::ApiError;
 use base::{Grouping, KeyGroup};
-use cluster::instances::auto_groups::GroupSizes;
+use cluster::instances::auto_groups::{GroupSizes, MEASURED_KEYS_MAX};
 use wire::resp::response::Response;
 
 use crate::client::{InstanceClient, SendOptions};
@@ -16,8 +16,8 @@ use crate::target::{Access, Selector};
 
 /// A sample scans at most this many keys of each database.
 const SCANNED_KEYS_MAX: u64 = 5000;
-/// The size of a group is estimated from this many of its keys in each database.
-const SAMPLE_KEYS: usize = 64;
+/// One request asks for the sizes of this many keys. Clients run between two requests.
+const BATCH_KEYS: usize = 512;
 
 /// A number of keys, and the sizes of some of them.
 type Sample = (u64, Vec<u64>);
@@ -56,7 +56,12 @@ async fn sample_slot(
 ) -> Result<Sample, ApiError> {
     let (selector, slot) = (Selector::Slot(group.slot()), group.slot().index().to_string());
     let mut batch = Batch::of(&[b"CLUSTER", b"COUNTKEYSINSLOT", slot.as_bytes()]);
-    batch.add(&[b"CLUSTER", b"GETKEYSINSLOT", slot.as_bytes(), SAMPLE_KEYS.to_string().as_bytes()]);
+    batch.add(&[
+        b"CLUSTER",
+        b"GETKEYSINSLOT",
+        slot.as_bytes(),
+        MEASURED_KEYS_MAX.to_string().as_bytes(),
+    ]);
     let replies = client.send(selector, SendOptions::new(db, Access::Read), &batch).await?.replies;
     let [count, Response::Array(listed)] = replies.as_slice() else { return Ok(Sample::default()) };
     // A list often has the name of its prefix, as `celery` has, and a sample would miss that list among the jobs.
@@ -85,7 +90,6 @@ async fn sample_scan(
             let mut keys = Vec::from_iter(found.keys.iter().map(Vec::as_slice));
             keys.retain(|key| group.has_key(key));
             *count += keys.len() as u64;
-            keys.truncate(SAMPLE_KEYS.saturating_sub(sizes.len()));
             sizes.extend(key_sizes(client, (found.selector, db), keys).await?);
         }
     }
@@ -101,14 +105,15 @@ async fn key_sizes(
     (selector, db): (Selector, u16),
     keys: Vec<&[u8]>,
 ) -> Result<Vec<u64>, ApiError> {
-    if keys.is_empty() {
-        return Ok(Vec::new());
+    let mut sizes = Vec::new();
+    for keys in keys.chunks(BATCH_KEYS) {
+        // A key may have moved. If its redirection were the first reply, the whole batch would be sent again.
+        let mut batch = Batch::of(&[b"PING"]);
+        for key in keys {
+            batch.add(&[b"MEMORY", b"USAGE", key]);
+        }
+        let answer = client.send(selector, SendOptions::new(db, Access::Read), &batch).await?;
+        sizes.extend(answer.replies.iter().map(number).filter(|bytes| *bytes > 0));
     }
-    // A key may have moved. If its redirection were the first reply, the whole batch would be sent again.
-    let mut batch = Batch::of(&[b"PING"]);
-    for key in keys {
-        batch.add(&[b"MEMORY", b"USAGE", key]);
-    }
-    let replies = client.send(selector, SendOptions::new(db, Access::Read), &batch).await?.replies;
-    Ok(replies.iter().map(number).filter(|bytes| *bytes > 0).collect())
+    Ok(sizes)
 }

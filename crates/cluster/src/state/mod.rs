@@ -568,12 +568,15 @@ impl State {
 
 impl Instance {
     /// The groups that should be in force: those of `keep-together`, and the automatic groups that fit beside them.
+    /// Remnants stay when `keep-together-auto` is off, because their keys cannot move.
     pub fn key_groups(&self) -> KeyGroups {
+        self.key_groups_with(|group| self.has_auto_groups() || group.is_remnant())
+    }
+
+    pub(crate) fn key_groups_with(&self, counts: impl Fn(&base::KeyGroup) -> bool) -> KeyGroups {
         let mut groups = self.groups_in(KEEP_TOGETHER);
-        if self.has_auto_groups() {
-            for group in self.groups_in(KEEP_TOGETHER_FOUND).iter() {
-                groups.add(group);
-            }
+        for group in self.groups_in(KEEP_TOGETHER_FOUND).iter().filter(|it| counts(it)) {
+            groups.add(group);
         }
         groups
     }

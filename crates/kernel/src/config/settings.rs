@@ -118,6 +118,8 @@ pub struct Settings {
     pub is_search_enabled: bool,
     pub search_timeout_ms: u64,
     pub keep_together: base::KeyGroups,
+    /// The part of `keep_together` that no user has ordered.
+    pub keep_together_found: base::KeyGroups,
     /// `None`: `auto`.
     pub redis_version: Option<RedisVersion>,
     /// A command that removes so many of all keys is noted, per cent; 0: none.
@@ -489,6 +491,7 @@ impl Settings {
             search_timeout_ms: values.number("search-timeout"),
             has_atomic_transactions: values.text("cross-slot-transactions") == "atomic",
             keep_together: values.key_groups(),
+            keep_together_found: values.text("keep-together-found").parse().unwrap_or_default(),
             lua_memory_limit: values.number("lua-memory-limit"),
             redis_version: values.redis_version(),
             mass_removal_percent: values.number("mass-removal-percent"),

@@ -8,11 +8,17 @@ use transactions::message::{Failure, Regroup, Step, encode};
 
 use super::ExecutionContext;
 use crate::clock::monotonic_clock;
+use crate::eviction::data_bytes;
 use crate::sharding::fence::{WATCH_PATIENCE_MS, recently_watched};
 
 /// A flush or a swap reaches the shards at different times, and keys must not move in between. So rounds wait this long, ms.
 const WHOLE_CHANGE_MS: u64 = 3_000;
 
+/// An automatic group must leave this many times its own size free, but at most this part of `maxmemory`.
+const RESERVE_FACTOR: u64 = 4;
+const RESERVE_PART: u64 = 4;
+
+const NO_RESERVE: &str = "the shard that must take the keys is short of memory";
 const NO_ROOM: &str = "the shard that must take the keys is out of memory or disk space";
 
 impl ExecutionContext<'_> {
@@ -56,6 +62,15 @@ impl ExecutionContext<'_> {
         range.start..end
     }
 
+    /// Whether the keys of an automatic group have brought the shard too near to `maxmemory`. No policy may evict for them.
+    fn lacks_reserve(&self) -> bool {
+        let (env, maxmemory) = (&self.node.env, self.node.env.limits.maxmemory);
+        let added = self.node.participant.unordered_bytes.and_then(|it| u64::try_from(it).ok());
+        let Some(added) = added.filter(|added| *added > 0 && maxmemory > 0) else { return false };
+        let reserve = (RESERVE_FACTOR * added).min(maxmemory / RESERVE_PART);
+        env.facts.startup_bytes + data_bytes(env, &self.node.front, self.keys) + reserve > maxmemory
+    }
+
     pub(super) fn regroup(&mut self, regroup: &Regroup) -> Result<Vec<u8>, Failure> {
         if let Regroup::Export(..) = regroup {
             self.node.note_round(self.keys);
@@ -71,16 +86,28 @@ impl ExecutionContext<'_> {
                 Ok(encode(&(&range, is_unused && range == whole)))
             }
             Regroup::Export(groups, range) => {
-                let next = self.keys.grouping().with(range, groups);
+                let (present, settings) = (self.keys.grouping(), self.node.env.config.settings());
+                let is_forming = settings.keep_together_found.iter().any(|group| {
+                    // A remnant keeps keys where they are, so that their group can end.
+                    !group.is_remnant()
+                        && groups.contains(group)
+                        && !present.has_formed(group)
+                        && sharding.slots().contains(group.slot())
+                });
+                let next = present.with(range, groups);
                 let dumps =
                     self.keys.export_regrouped(&next, |slot| Some(routes.shard_of(slot)?.shard))?;
-                if let Some(round) = &mut self.node.participant.round {
-                    round.freed_bytes = dumps.iter().map(|(_, dump)| dump.len() as i64).sum();
+                let freed_bytes: i64 = dumps.iter().map(|(_, dump)| dump.len() as i64).sum();
+                let participant = &mut self.node.participant;
+                let added = participant.unordered_bytes.filter(|_| range.start > 0).unwrap_or(0);
+                participant.unordered_bytes = is_forming.then_some(added - freed_bytes);
+                if let Some(round) = &mut participant.round {
+                    round.freed_bytes = freed_bytes;
                 }
                 Ok(encode(&dumps))
             }
             Regroup::Import(dump) => {
-                // A cache evicts when the keys are unlocked.
+                // For a user's group, a cache evicts when the keys are unlocked.
                 let evicts = self.node.env.config.settings().maxmemory_policy != Policy::NoEviction;
                 // A shard that a group has filled must take back its own part of that group.
                 let grows = self.node.participant.round.as_mut().is_none_or(|round| {
@@ -94,7 +121,15 @@ impl ExecutionContext<'_> {
                 let is_outdated = |key: &[u8]| {
                     ahead.is_some_and(|it| !sharding.slots().contains(it.slot_of(key)))
                 };
-                self.keys.import_regrouped(dump, is_outdated).map(|()| Vec::new())
+                self.keys.import_regrouped(dump, is_outdated)?;
+                if let Some(added) = &mut self.node.participant.unordered_bytes {
+                    *added += dump.len() as i64;
+                }
+                // The stored keys show their real size. A refusal undoes the round before anything can be evicted.
+                match grows && self.lacks_reserve() {
+                    true => Err(Failure::Refused(NO_RESERVE.to_owned())),
+                    false => Ok(Vec::new()),
+                }
             }
         }
     }

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use base::{Grouping, KeyGroups, ShardId, Slot, UnixMs};
+use base::{Grouping, KeyGroup, KeyGroups, ShardId, Slot, UnixMs};
+use protocol::message::LARGE_KEY_PREFIX;
 use store::{Db, unfold};
 use transactions::message::{Dumps, Failure, Id, Locks};
 use transactions::participant::Shard as _;
@@ -27,18 +28,37 @@ const DUMP_BYTES_MAX: usize = 64 << 20;
 const BYTES_PER_SEARCHED_KEY: usize = 16;
 /// Moving a key takes about as long as moving this many bytes of its value.
 const KEY_COST_BYTES: usize = 1 << 10;
-/// A round searches whole slots. A larger slot would stop the executor for too long.
+/// A round searches whole slots. A larger slot would stop the executor for too long, but a group must be able to end.
 const SLOT_KEYS_MAX: usize = 2_000_000;
 /// The range of a round is measured in this many parts.
 const SEARCH_PARTS: usize = 32;
 /// The number of elements by which the size of a collection is estimated.
 const SAMPLES: usize = 64;
 
-fn too_large() -> Failure {
-    let limit = DUMP_BYTES_MAX >> 20;
-    Failure::Refused(format!(
-        "a key that must move is larger than {limit} MiB. Trim or delete that key"
-    ))
+/// The largest of some keys that must move.
+#[derive(Default)]
+struct Largest {
+    bytes: usize,
+    prefix: String,
+}
+
+impl Largest {
+    fn note(&mut self, key: &[u8], bytes: usize) {
+        if bytes > self.bytes {
+            *self = Largest { bytes, prefix: KeyGroup::longest_prefix(key).to_owned() };
+        }
+    }
+
+    /// The config servers read the prefix, and leave the key behind if its group ends.
+    fn refusal(&self) -> Failure {
+        let limit = DUMP_BYTES_MAX >> 20;
+        let mut why =
+            format!("a key that must move is larger than {limit} MiB. Trim or delete that key");
+        if !self.prefix.is_empty() {
+            why.extend([LARGE_KEY_PREFIX, &self.prefix]);
+        }
+        Failure::Refused(why)
+    }
 }
 
 /// How many of the `costs` fit into the budget, but at least 1.
@@ -103,7 +123,10 @@ impl Keyspace {
             affordable(Slot::range(start..Slot::COUNT).map(keys_in), ROUND_SCANNED_KEYS / shards);
         let next = self.grouping().with(&(start..start + count), wanted);
         let searched = self.grouping().slots_changed_by(&next);
-        if let Some(slot) = searched.iter().find(|it| keys_in(*it) > SLOT_KEYS_MAX) {
+        let is_group = |slot: Slot| self.grouping().groups().any(|it| it.slot() == slot);
+        if let Some(slot) =
+            searched.iter().find(|it| keys_in(*it) > SLOT_KEYS_MAX && !is_group(*it))
+        {
             let slot = slot.get();
             return Err(Failure::Refused(format!(
                 "slot {slot} has more than {SLOT_KEYS_MAX} keys. Delete some of them"
@@ -118,17 +141,21 @@ impl Keyspace {
             .iter()
             .all(|(first, last)| start <= first.index() && last.index() < start + count);
         let part = if is_plain { count.div_ceil(SEARCH_PARTS) } else { count };
-        let mut bytes = Vec::new();
+        let (mut bytes, mut largest) = (Vec::new(), Largest::default());
         while bytes.len() < count && bytes.iter().sum::<usize>() <= budget {
             let range = start + bytes.len()..start + count.min(bytes.len() + part);
             bytes.resize(range.end - start, 0);
             self.store.for_each_regrouped(&self.grouping().with(&range, wanted), |_, entry| {
-                bytes[Slot::of(entry.key()).index() - start] +=
-                    KEY_COST_BYTES + Db::usage_of(entry, SAMPLES);
+                let (at, usage) =
+                    (Slot::of(entry.key()).index() - start, Db::usage_of(entry, SAMPLES));
+                bytes[at] += KEY_COST_BYTES + usage;
+                if at == 0 {
+                    largest.note(entry.key(), usage);
+                }
             });
         }
         if bytes[0] > DUMP_BYTES_MAX {
-            return Err(too_large());
+            return Err(largest.refusal());
         }
         Ok(Some(start..start + affordable(bytes.into_iter(), budget)))
     }
@@ -144,19 +171,31 @@ impl Keyspace {
         self.note_regrouping();
         let (mut keys, mut dumps) = (Vec::new(), BTreeMap::<ShardId, Vec<u8>>::new());
         self.store.for_each_regrouped(next, |db, entry| keys.push((db, entry.key().to_vec())));
+        let mut largest = Largest::default();
         for (db, key) in &keys {
             // A key in another shard's slot is a leftover of a slot move.
             if self.serves(key) {
                 let shard = shard_of(next.slot_of(key)).ok_or(Failure::Unavailable)?;
-                self.dump_key(*db, key, dumps.entry(shard).or_default())?;
+                let dump = dumps.entry(shard).or_default();
+                let before = dump.len();
+                self.dump_key(*db, key, dump);
+                largest.note(key, dump.len() - before);
+                if dump.len() > DUMP_BYTES_MAX {
+                    return Err(largest.refusal());
+                }
             }
             self.put_down(*db, &Effect::Delete { key }, Flags::NONE);
         }
         self.apply_in(0, &Effect::SetGrouping { text: next.to_string().as_bytes() }, Flags::NONE);
-        if self.is_step_too_large() { Err(too_large()) } else { Ok(dumps.into_iter().collect()) }
+        if self.is_step_too_large() {
+            Err(largest.refusal())
+        } else {
+            Ok(dumps.into_iter().collect())
+        }
     }
 
-    fn dump_key(&self, db: u16, key: &[u8], dump: &mut Vec<u8>) -> Result<(), Failure> {
+    /// Stops soon after [`DUMP_BYTES_MAX`].
+    fn dump_key(&self, db: u16, key: &[u8], dump: &mut Vec<u8>) {
         if dump.is_empty() {
             put_u64(dump, self.log_time().0);
             put_u64(dump, self.lead_ms.cast_unsigned());
@@ -173,7 +212,6 @@ impl Keyspace {
         };
         put(Effect::Delete { key });
         unfold(key, entry.value(), entry.expiry(), &mut put);
-        if dump.len() > DUMP_BYTES_MAX { Err(too_large()) } else { Ok(()) }
     }
 
     /// Stores the keys of a dump. `is_outdated`: another shard has taken the writes to this key since this shard's archive ended.
@@ -182,6 +220,7 @@ impl Keyspace {
         dump: &[u8],
         is_outdated: impl Fn(&[u8]) -> bool,
     ) -> Result<(), Failure> {
+        let too_large = || Largest::default().refusal();
         self.check_room([dump.len()].into_iter()).map_err(|_| too_large())?;
         self.apply_dump(dump, is_outdated).ok_or(Failure::Unavailable)?;
         if self.is_step_too_large() { Err(too_large()) } else { Ok(()) }

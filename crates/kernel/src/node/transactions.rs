@@ -91,6 +91,8 @@ pub(crate) struct Participant {
     pub(crate) stepped_at: Option<Tick>,
     pub(crate) round: Option<RegroupRound>,
     pub(crate) round_clients: ClientWatch,
+    /// While an automatic group forms in this shard: the bytes that its rounds have added here.
+    pub(crate) unordered_bytes: Option<i64>,
     /// Since when the rounds stand at a slot with a watched key.
     pub(crate) round_waits_since: Option<Tick>,
     questions: BTreeMap<ShardId, (Vec<Header>, Question<response::Response>)>,

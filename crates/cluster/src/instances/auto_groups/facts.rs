@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::{Capability, Edition, LatestMetrics, OperationKind, Usage};
 use base::{Grouping, KeyGroup, KeyGroups, ShardId, SlotSet, Tick};
 use protocol::message::DirectClients;
-use protocol::parameters::{KEEP_TOGETHER, KEEP_TOGETHER_FOUND};
+use protocol::parameters::{KEEP_TOGETHER, KEEP_TOGETHER_AUTO, KEEP_TOGETHER_FOUND};
 
 use crate::exclusions::Feature;
 use crate::instances::fit::{Room, usage_of};
@@ -46,6 +46,8 @@ pub struct Facts {
     pub(super) found: KeyGroups,
     /// Why the instance must have no automatic groups.
     pub(super) veto: Option<&'static str>,
+    /// No key may stay outside of its plain slot, however large that key is.
+    pub(super) needs_plain_slots: bool,
     pub(super) may_form: bool,
     /// Why the masters refuse to move keys.
     pub(super) regroup_error: Option<String>,
@@ -59,8 +61,9 @@ pub struct Facts {
 impl Facts {
     /// Whether the automatic groups of the instance can change at all.
     pub fn concern(desired: &State, instance: &Instance) -> bool {
-        let can_form = instance.has_auto_groups() && instance.shards.len() > 1;
-        (can_form || instance.params.contains_key(KEEP_TOGETHER_FOUND))
+        // A group that ends because the parameter is off may need a remnant.
+        let is_set = instance.has_auto_groups() || instance.params.contains_key(KEEP_TOGETHER_AUTO);
+        (is_set && instance.shards.len() > 1 || instance.params.contains_key(KEEP_TOGETHER_FOUND))
             && !instance.deleting
             && !desired.unsure.contains(&instance.name)
             && !desired.uses(instance, Feature::Migration)
@@ -113,6 +116,7 @@ impl Facts {
             own: instance.groups_in(KEEP_TOGETHER),
             found: instance.groups_in(KEEP_TOGETHER_FOUND),
             veto,
+            needs_plain_slots: desired.uses(instance, Feature::Regions),
             may_form,
             regroup_error: regrouping.and_then(|it| it.error),
             spread_queues: key_groups::spread_queues(desired, observed, name, now),

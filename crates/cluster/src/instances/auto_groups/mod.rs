@@ -6,6 +6,7 @@
 //!
 //! Invariants
 //! - The only lasting state is the parameter `keep-together-found`. A new leader begins to count again.
+//! - A key that is too large to move stays behind in a [remnant](KeyGroup::remnant), so its group can end.
 //! - A command names the version of the settings that the facts had, so a user's change in between wins.
 
 mod bounds;
@@ -17,8 +18,9 @@ mod tests;
 use std::collections::BTreeMap;
 
 use base::{KeyGroup, KeyGroups, ShardId, Tick};
-pub use bounds::{GroupSize, GroupSizes};
+pub use bounds::{GroupSize, GroupSizes, MEASURED_KEYS_MAX};
 pub use facts::Facts;
+use protocol::message::LARGE_KEY_PREFIX;
 use protocol::parameters::{KEEP_TOGETHER_AUTO, KEEP_TOGETHER_FOUND};
 
 use crate::state::Command;
@@ -72,6 +74,8 @@ pub struct Watch {
     /// By the prefixes as proxies report them.
     demands: BTreeMap<String, Demand>,
     bans: Vec<Ban>,
+    /// The automatic groups, and the former ones whose keys still move.
+    automatic: Vec<KeyGroup>,
     overloaded_since: BTreeMap<ShardId, Tick>,
     /// The time and the version of the settings at the last measurement.
     measured: Option<(Tick, u64)>,
@@ -82,7 +86,8 @@ pub struct Watch {
 impl Watch {
     pub fn look(&mut self, facts: &Facts) -> Option<Step> {
         self.note(facts);
-        if let Some(command) = self.give_way(facts).or_else(|| self.shed_load(facts)) {
+        let command = self.leave_behind(facts).or_else(|| self.give_way(facts));
+        if let Some(command) = command.or_else(|| self.shed_load(facts)) {
             return Some(Step::Commit(Box::new(command)));
         }
         let wanted = self.wanted(facts);
@@ -127,22 +132,57 @@ impl Watch {
             *demand = Demand { count, score, active_looks: if score < 1.0 { 0 } else { looks } };
         }
         self.bans.retain(|ban| facts.now < ban.until || facts.found.contains(&ban.group));
+        self.automatic.retain(|group| {
+            !facts.found.contains(group) && facts.grouping.groups().any(|it| it == group)
+        });
+        self.automatic.extend(facts.found.iter().cloned());
         let since = |id| self.overloaded_since.get(&id).copied().unwrap_or(facts.now);
         let overloaded = facts.shards.iter().filter(|it| bounds::is_overloaded(facts, it));
         self.overloaded_since = overloaded.map(|it| (it.id, since(it.id))).collect();
         self.lowest_bytes = self.lowest_bytes.min(data_bytes(facts));
     }
 
+    /// Gives a remnant to the key at which the end of a group has stopped.
+    fn leave_behind(&self, facts: &Facts) -> Option<Command> {
+        let (_, prefix) = facts.regroup_error.as_ref()?.split_once(LARGE_KEY_PREFIX)?;
+        let mut wanted = facts.own.iter().chain(facts.found.iter());
+        if facts.needs_plain_slots || wanted.any(|it| it.has_key(prefix.as_bytes())) {
+            return None;
+        }
+        // A new leader does not know which former groups were automatic.
+        let is_ours = |it: &&KeyGroup| facts.veto.is_none() || self.automatic.contains(it);
+        let former =
+            facts.grouping.groups().filter(is_ours).find(|it| it.has_key(prefix.as_bytes()))?;
+        let mut remnant = KeyGroup::remnant(former.slot(), prefix)?;
+        let mut found = facts.found.clone();
+        if let Some(other) = facts.found.iter().find(|it| it.is_remnant() && it.overlaps(&remnant))
+        {
+            remnant = KeyGroup::of(other.prefixes().chain([prefix]))?;
+            found.retain(|it| it != other);
+        }
+        let mut all = facts.own.clone();
+        let fits = found.add(&remnant) && found.iter().all(|it| all.add(it));
+        let what = format!(
+            "the keys {prefix}* stay in their shard, because one of them is too large to move. \
+             The other keys of {former} move on"
+        );
+        fits.then(|| change(facts, &found, what))
+    }
+
     /// Dissolves the groups that are in the way of something else.
     fn give_way(&mut self, facts: &Facts) -> Option<Command> {
         if let Some(why) = facts.veto {
             self.demands.clear();
-            return dissolve(facts, |_| true, why);
+            let command = dissolve(facts, |it| facts.needs_plain_slots || !it.is_remnant(), why);
+            if command.is_some() {
+                return command;
+            }
         }
         let mut all = facts.own.clone();
         dissolve(facts, |it| !all.add(it), "keep-together comes first").or_else(|| {
             let why = facts.regroup_error.as_ref()?;
-            let is_stuck = |group: &KeyGroup| !facts.grouping.has_formed(group);
+            let is_stuck =
+                |group: &KeyGroup| !group.is_remnant() && !facts.grouping.has_formed(group);
             for group in facts.found.iter().filter(|it| is_stuck(it)) {
                 self.ban(group, facts.now.plus_ms(BAN_MS), false);
             }
@@ -156,7 +196,9 @@ impl Watch {
             let shard = facts.shard_of(group)?.id;
             let is_lasting = facts.now.ms_since(*self.overloaded_since.get(&shard)?) >= OVERLOAD_MS;
             let has_returned = self.bans.iter().any(|ban| group.overlaps(&ban.group));
-            (is_lasting && !has_returned).then_some((group, shard))
+            let may_end = !group.is_remnant()
+                && bounds::others_have_room(facts, shard, bounds::surplus(facts, shard));
+            (is_lasting && !has_returned && may_end).then_some((group, shard))
         })?;
         self.overloaded_since.remove(&shard);
         self.ban(group, facts.now.plus_ms(BAN_MS), true);
@@ -166,7 +208,10 @@ impl Watch {
     /// The automatic groups with all busy queues that may join, whatever their sizes.
     fn wanted(&self, facts: &Facts) -> KeyGroups {
         let mut busy = Vec::from_iter(self.demands.iter().filter(|(_, it)| {
-            facts.may_form && it.score >= SCORE_MIN && it.active_looks >= ACTIVE_LOOKS_MIN
+            facts.may_form
+                && facts.veto.is_none()
+                && it.score >= SCORE_MIN
+                && it.active_looks >= ACTIVE_LOOKS_MIN
         }));
         busy.sort_by(|(_, one), (_, other)| other.score.total_cmp(&one.score));
         busy.into_iter().fold(facts.found.clone(), |groups, (prefixes, demand)| {
@@ -180,7 +225,8 @@ impl Watch {
     fn admits(&self, facts: &Facts, group: &KeyGroup, is_heavy: bool) -> bool {
         let mut bans = self.bans.iter().filter(|ban| group.includes(&ban.group));
         let shard = facts.shard_of(group);
-        bans.all(|ban| ban.is_for_load && is_heavy)
+        !group.is_remnant()
+            && bans.all(|ban| ban.is_for_load && is_heavy)
             && shard.is_some_and(|it| is_heavy || !self.overloaded_since.contains_key(&it.id))
     }
 

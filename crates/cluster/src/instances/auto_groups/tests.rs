@@ -139,7 +139,55 @@ fn a_group_that_masters_refuse_is_taken_back() {
 }
 
 #[test]
-fn a_long_list_in_a_sample_counts_once() {
+fn a_group_ends_without_its_large_keys() {
+    for veto in [None, Some("off")] {
+        let mut bench = Bench::new();
+        bench.run(9, QUEUE, 100);
+        let formed = bench.facts.grouping.clone();
+        (bench.size.bytes, bench.size.largest_key_bytes) = (70 * MIB, 70 * MIB);
+        (bench.facts.veto, bench.watch.measured) = (veto, None);
+        assert_eq!(bench.run(1, QUEUE, 0), "");
+        for key in ["bull:mail:log", "bull:mail:done"] {
+            bench.facts.grouping = formed.with(&(0..9), &bench.facts.found);
+            bench.facts.regroup_error = Some(format!("too large{LARGE_KEY_PREFIX}{key}"));
+            bench.run(1, QUEUE, 0);
+        }
+        bench.facts.regroup_error = None;
+        bench.run(999, QUEUE, 100);
+        bench.run(999, QUEUE, 0);
+        let stays = |key: &str| !formed.moves(key.as_bytes(), &bench.facts.grouping);
+        assert!(stays("bull:mail:log") && stays("bull:mail:done") && !stays("bull:mail:1"));
+        bench.size = GroupSize::default();
+        assert_eq!(bench.run(61, "rq:", 0), "", "the large keys are gone");
+    }
+}
+
+#[test]
+fn a_group_stays_while_its_keys_would_displace_others() {
+    let mut bench = Bench::new();
+    bench.run(9, QUEUE, 100);
+    bench.size.bytes = 30 * MIB;
+    for (used, expected) in [(95, GROUP), (80, "")] {
+        bench.facts.shards.iter_mut().for_each(|it| it.usage.data_bytes = used * MIB);
+        assert_eq!(bench.run(99, QUEUE, 0), expected, "{used} MiB in each shard");
+    }
+}
+
+#[test]
+fn the_memory_of_a_shard_shows_what_a_sample_has_missed() {
+    let mut bench = Bench::new();
+    bench.run(9, QUEUE, 100);
+    bench.home().usage.data_bytes = 30 * MIB;
+    assert_eq!(bench.run(99, QUEUE, 0), GROUP);
+    bench.size.keys = 100_000;
+    assert_eq!(bench.run(99, QUEUE, 0), "");
+}
+
+#[test]
+fn a_long_list_in_a_sample_counts_once_and_frequent_large_keys_count_in_full() {
+    let mut feeds = GroupSize::default();
+    feeds.add_sampled(20_000, [vec![60_000; 100], vec![100; 1900]].concat());
+    assert!(feeds.bytes > 60_000_000, "{feeds:?}");
     let mut size = GroupSize::default();
     size.add_sampled(1001, [vec![MIB], vec![100; 15]].concat());
     assert_eq!(size, GroupSize { keys: 1001, bytes: MIB + 100_000, largest_key_bytes: MIB });

@@ -33,9 +33,9 @@ impl State {
         }
         let mut changed = instance.clone();
         renew(&mut changed.params, params);
-        // Automatic groups move keys, too.
-        if self.uses(instance, Feature::Migration) && changed.key_groups() != instance.key_groups()
-        {
+        // Automatic groups move keys, too. All versions must decide alike here, so remnants are no exception.
+        let groups = |it: &crate::state::Instance| it.key_groups_with(|_| it.has_auto_groups());
+        if self.uses(instance, Feature::Migration) && groups(&changed) != groups(instance) {
             self.check_may_begin(instance, Feature::KeyGroups)?;
         }
         let (known, mut warnings) =

@@ -139,6 +139,38 @@ fn a_watch_outlives_an_undone_attempt_of_its_own_transaction() {
 }
 
 #[test]
+fn a_shard_refuses_an_automatic_group_that_would_evict_keys() {
+    for (found, is_taken) in [("", true), ("q:*", false)] {
+        let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+        // The slot of the group is 11377, and the plain slot of `q:2` is 4983.
+        tell(&mut agent, 1, shards("8192-16383", &[at(1, here)], "0-8191"));
+        let (_client, mut link) = (agent.make_master(1, here, LONG_MS), node.proxy());
+        // All nodes of the process count the same memory, so the limit is 1 byte.
+        let params = format!(
+            r#""maxmemory":"1","maxmemory-policy":"allkeys-lru","keep-together":"q:*","keep-together-found":"{found}""#
+        );
+        agent.order(&format!(
+            r#"SETTINGS {{"instance":"shop","params":{{{params}}},"users":{{}}}}"#
+        ));
+        let export = Regroup::Export("q:*".parse().unwrap(), 0..base::Slot::COUNT);
+        send(&mut link, &regroup(1, export, Then::Continue));
+        let (mut dump, mut effect) = (Vec::new(), Vec::new());
+        for number in [base::clock::unix_ms().0, 0, 0] {
+            wire::varint::put_u64(&mut dump, number);
+        }
+        wire::effect::Effect::IncrBy { key: b"q:2", delta: 1 }.encode(&mut effect);
+        wire::varint::put_bytes(&mut dump, &effect);
+        match send(&mut link, &regroup(1, Regroup::Import(dump), Then::Prepare)) {
+            Response::Done { .. } => assert!(is_taken),
+            Response::Failed(Failure::Refused(why)) => {
+                assert!(!is_taken && why.contains("short of memory"), "{why}")
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
 fn a_round_stops_before_a_watched_key_for_a_while() {
     let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
     tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
