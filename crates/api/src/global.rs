@@ -228,6 +228,9 @@ pub struct RegionComparison {
     pub repaired_keys: u64,
     /// The first of the differing keys.
     pub differences: Vec<KeyDifference>,
+    /// The first of the libraries, indexes and aliases that differ or are missing, such as `function library app`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differing_definitions: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

@@ -137,7 +137,7 @@ impl Channel {
 }
 
 /// The shards of the target that have slots.
-async fn listed(client: &Client) -> Result<Vec<ShardId>, Error> {
+pub(crate) async fn listed(client: &Client) -> Result<Vec<ShardId>, Error> {
     let shards = client.shards().await?.into_iter();
     Ok(shards.filter(|it| !it.slots.is_empty()).map(|it| it.shard).collect())
 }

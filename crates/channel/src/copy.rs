@@ -53,7 +53,15 @@ impl SlotCopy {
         let client = Client::connect(&self.access, &self.donor.gateways).await;
         let client = client.map_err(|error| error.to_string())?;
         let shards = client.shards().await.map_err(|error| error.to_string())?;
-        let mut copies = stream::iter(ranges(&missing, &shards)?)
+        let ranges = ranges(&missing, &shards)?;
+        // First, so that a region with all slots has the definitions too.
+        if let Some((shard, _)) = ranges.first() {
+            let asked = client.definitions(*shard).await;
+            if let Some(json) = asked.map_err(|error| format!("{shard} there: {error}"))? {
+                master.define(&json).await?;
+            }
+        }
+        let mut copies = stream::iter(ranges)
             .map(|(shard, slots)| self.copy(&client, master, throttle, shard, slots))
             .buffer_unordered(RANGES_IN_FLIGHT);
         let mut result = Ok(());
@@ -100,6 +108,13 @@ struct Loader {
 }
 
 impl Loader {
+    async fn define(&self, json: &[u8]) -> Result<(), String> {
+        match self.link.lock().await.call(&Call::Define, Some(json)).await {
+            Err(error) if !error.is_unknown_call() => Err(format!("the master here: {error}")),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the slots that are still missing.
     async fn load(&self, bytes: Option<&[u8]>) -> Result<Vec<SlotRange>, String> {
         let link = self.link.lock().await;

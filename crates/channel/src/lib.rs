@@ -3,6 +3,7 @@
 //! ```text
 //!   worker ─┬─ source    asks the master how much of its log may be sent
 //!           ├─ channel   one for each target and origin ─ session ─ router: log records to calls of Merge
+//!           ├─ past      one for each target, while the master checks whether it has gone back in time
 //!           └─ copy      while slots are not global yet
 //! ```
 //!
@@ -15,6 +16,7 @@
 
 mod channel;
 mod copy;
+mod past;
 mod router;
 mod session;
 mod source;

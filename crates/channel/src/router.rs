@@ -40,7 +40,7 @@ pub(crate) struct Routed {
 }
 
 const PRUNED: &str = "neither the log nor the archive has the writes that it needs next";
-const DIVERGED: &str = "it has writes of this region that this region has lost";
+pub(crate) const DIVERGED: &str = "it has writes of this region that this region has lost";
 
 #[derive(Debug)]
 pub(crate) struct Router {

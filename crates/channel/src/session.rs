@@ -15,7 +15,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use transfer::Follower;
 
 use crate::channel::Channel;
-use crate::router::{Routed, Router};
+use crate::router::{DIVERGED, Routed, Router};
 use crate::status::{InFlight, Trouble};
 
 /// Sent and not answered: enough for 100 MB/s at a round trip of 80 ms.
@@ -101,6 +101,7 @@ impl Session<'_> {
                 done = async { step.as_mut().expect("the branch has a condition").await }, if step.is_some() => {
                     let (mut reader, result) = done.map_err(|error| error.to_string())?;
                     result?;
+                    self.report_loss(&reader.1.routed).await;
                     self.send(std::mem::take(&mut reader.1.routed));
                     (idle, step) = (Some(reader), None);
                 }
@@ -175,6 +176,14 @@ impl Session<'_> {
             return Err(held(&"none of its slots takes the writes of this region yet"));
         }
         Ok(positions)
+    }
+
+    /// Has the master refuse writes as soon as the target turns out to have writes that the log has lost.
+    async fn report_loss(&self, routed: &Routed) {
+        if !self.channel.is_relay() && routed.lost.iter().any(|(_, why)| *why == DIVERGED) {
+            // The next session finds the loss again. An older master learns of it from the config servers.
+            _ = self.channel.source.send(&Call::WentBack(self.channel.origin)).await;
+        }
     }
 
     fn send(&mut self, routed: Routed) {

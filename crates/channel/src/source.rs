@@ -22,6 +22,8 @@ pub(crate) struct Head {
     pub(crate) held: u64,
     /// Why the channel may not read further in the log, for users.
     pub(crate) held_by: Option<String>,
+    /// [`Outlet::is_unchecked`].
+    pub(crate) is_unchecked: bool,
 }
 
 #[derive(Debug)]
@@ -56,6 +58,11 @@ impl Source {
         outlet.map_err(|error| format!("the master of {} here: {error}", self.place.shard))
     }
 
+    /// A short call whose reply is `OK`.
+    pub(crate) async fn send(&self, call: &Call) -> Result<(), gateway::Error> {
+        self.link.call(call, None).await.map(drop)
+    }
+
     /// Keeps `head` up to date.
     pub(crate) async fn follow(&self) {
         let (mut pause, mut marked, mut advanced_at) = (POLL_MIN, 0, Instant::now());
@@ -72,7 +79,8 @@ impl Source {
                     }
                     let why = || "the newest writes wait for a replica or the disk here".to_owned();
                     let held_by = (advanced_at.elapsed() > STALL).then(why);
-                    (head, marked) = (Head { held: outlet.held, held_by }, outlet.marked);
+                    let Outlet { held, is_unchecked, .. } = outlet;
+                    (head, marked) = (Head { held, held_by, is_unchecked }, outlet.marked);
                 }
                 Err(why) => {
                     head.held_by = Some(why);

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::channel::Channel;
 use crate::copy::SlotCopy;
+use crate::past;
 use crate::source::Source;
 use crate::status::Status;
 use crate::throttle::Throttle;
@@ -84,6 +85,8 @@ struct Running {
     throttle: Rc<Throttle>,
     status: Rc<RefCell<Status>>,
     _task: Option<Task>,
+    /// Only the channel of the own writes has this task.
+    _check: Option<Task>,
 }
 
 struct Worker {
@@ -167,7 +170,11 @@ impl Worker {
             waiting: RefCell::default(),
         };
         let task = (!target.is_paused).then(|| Task(spawn_local(channel.run())));
-        Running { target: target.clone(), throttle, status, _task: task }
+        let check = (origin == self.source.own).then(|| {
+            let source = Rc::clone(&self.source);
+            Task(spawn_local(past::check(source, target.clone(), self.access.clone())))
+        });
+        Running { target: target.clone(), throttle, status, _task: task, _check: check }
     }
 
     async fn states(&self) -> Vec<ChannelState> {

@@ -107,6 +107,14 @@ impl Client {
         self.send(Request::Shards, Vec::new()).json().await
     }
 
+    /// The reply to [`Call::Definitions`]. `None`: the region runs a version before 0.6.0.
+    pub async fn definitions(&self, shard: ShardId) -> Result<Option<Vec<u8>>, Error> {
+        match self.call(shard, &Call::Definitions, Vec::new()).await {
+            Err(error) if error.is_unknown_call() => Ok(None),
+            reply => reply.map(Some),
+        }
+    }
+
     /// Sends a call to the master of a shard.
     pub fn call(&self, shard: ShardId, call: &Call, bytes: Vec<u8>) -> Pending {
         self.send(Request::Call { shard, call: call.clone() }, bytes)

@@ -18,7 +18,15 @@ pub enum Error {
     Refused(String),
 }
 
+/// How a gateway refuses a request of a later version.
+pub(crate) const UNKNOWN_REQUEST: &str = "the gateway does not know this request";
+
 impl Error {
+    /// Whether a gateway or a master is too old for the call.
+    pub fn is_unknown_call(&self) -> bool {
+        matches!(self, Error::Refused(why) if why == UNKNOWN_REQUEST || why.contains("invalid call"))
+    }
+
     pub(crate) fn closed() -> Error {
         Error::Unreachable("the connection was closed".to_owned())
     }

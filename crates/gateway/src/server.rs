@@ -175,7 +175,7 @@ impl<R: Region> Link<R> {
     fn begin(&mut self, request: Option<Request>, body: Vec<u8>) -> Outcome {
         let refuse = |text: &str| ready(Err(text.to_owned())).boxed();
         match request {
-            None => refuse("the gateway does not know this request"),
+            None => refuse(crate::reply::UNKNOWN_REQUEST),
             Some(Request::Shards) => {
                 let shards = self.region.shards(&self.access.id).into_iter();
                 let shards = shards.map(|Shard { shard, slots, .. }| ShardSlots { shard, slots });

@@ -12,7 +12,7 @@ use std::time::Duration;
 use base::Slot;
 use futures_util::future::try_join;
 use futures_util::{StreamExt as _, stream};
-use protocol::global::{Call, Digests, GlobalAccess, KeyDigest, SlotRange};
+use protocol::global::{Call, Definition, Digests, GlobalAccess, KeyDigest, SlotRange};
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -37,6 +37,8 @@ pub struct Comparison {
     pub differing_keys: u64,
     /// The first [`DIFFERENCES_COUNT_MAX`] of the differing keys.
     pub differences: Vec<Difference>,
+    /// The libraries, indexes and aliases that differ, each with the database of an index or an alias.
+    pub differing_definitions: BTreeSet<(Option<u16>, Vec<u8>)>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -77,6 +79,11 @@ pub async fn compare(
         comparison.differing_keys += differences.len() as u64;
         let room = DIFFERENCES_COUNT_MAX - comparison.differences.len();
         comparison.differences.extend(differences.into_iter().take(room));
+    }
+    if let (Some(ours), Some(theirs)) = try_join(here.definitions(), there.definitions()).await? {
+        let sets = || ours.iter().chain(&theirs);
+        let differing = sets().flatten().filter(|it| !sets().all(|set| set.contains(it)));
+        comparison.differing_definitions = differing.map(|it| (it.db, it.name.clone())).collect();
     }
     Ok(comparison)
 }
@@ -168,6 +175,18 @@ impl Side {
         Ok(all)
     }
 
+    /// The definitions of each shard. `None`: the region is too old to tell them.
+    async fn definitions(&self) -> Result<Option<Vec<BTreeSet<Definition>>>, Error> {
+        let (shards, mut sets) = (self.shards.lock().await.clone(), Vec::new());
+        for slot in shards.iter().filter_map(|it| it.slots.iter().next()) {
+            match self.call(slot.get(), |_| Call::Definitions, &[]).await {
+                Err(error) if error.is_unknown_call() => return Ok(None),
+                reply => sets.push(parse(&reply?)?),
+            }
+        }
+        Ok(Some(sets))
+    }
+
     async fn keys(&self, slot: u16) -> Result<Vec<KeyDigest>, Error> {
         parse(&self.call(slot, |_| Call::Keys { slot }, &[]).await?)
     }
@@ -192,7 +211,8 @@ impl Side {
                 None => Err(Error::Refused(format!("no shard has slot {}", slot.get()))),
             };
             attempts += 1;
-            if !matches!(reply, Err(Error::Refused(_))) || attempts == ATTEMPTS_COUNT_MAX {
+            let may_pass = matches!(&reply, Err(it @ Error::Refused(_)) if !it.is_unknown_call());
+            if !may_pass || attempts == ATTEMPTS_COUNT_MAX {
                 return reply;
             }
             sleep(PAUSE).await;

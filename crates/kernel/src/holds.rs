@@ -14,10 +14,19 @@ pub struct Holds {
     pub is_departing: bool,
     /// FAILOVER; holds writes.
     pub is_failing_over: bool,
-    /// The shard's new set of slots is not in the log yet; holds writes, which must not precede that record.
-    pub(crate) owes_slots: bool,
+    /// One bit for each [`Debt`], so that a command checks them all at once.
+    pub(crate) debts: u8,
     /// A cut is being drawn through the logs of all shards; holds writes.
     pub(crate) cut_until: Option<Tick>,
+}
+
+/// What a master must do before it takes writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Debt {
+    /// The shard's new set of slots is not in the log yet. Writes must not precede that record.
+    Slots = 1,
+    /// The other regions have not said yet whether this region has gone back in time.
+    PastCheck = 2,
 }
 
 /// CLIENT PAUSE.
@@ -34,13 +43,21 @@ impl Holds {
             && self.pause.is_none()
             && !self.is_departing
             && !self.is_failing_over
-            && !self.owes_slots
+            && self.debts == 0
             && self.cut_until.is_none()
     }
 
     /// Whether commands that may write wait. Nothing then changes the data: no expiry, no eviction.
     pub fn hold_writes(&self) -> bool {
         !self.is_empty()
+    }
+
+    pub(crate) fn owes(&self, debt: Debt) -> bool {
+        self.debts & debt as u8 != 0
+    }
+
+    pub(crate) fn set_debt(&mut self, debt: Debt, is_owed: bool) {
+        self.debts = self.debts & !(debt as u8) | if is_owed { debt as u8 } else { 0 };
     }
 
     pub(crate) fn hold_all(&self) -> bool {

@@ -31,6 +31,7 @@ mod clock;
 pub mod command;
 pub mod config;
 mod cuts;
+mod definitions;
 mod defrag;
 mod departure;
 mod disk;

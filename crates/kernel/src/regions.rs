@@ -3,12 +3,14 @@
 
 mod calls;
 mod copy;
+mod past;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use base::{SlotSet, Tick, UnixMs};
 use merge::{Member, Membership, Mode, Note, Region, Stamp};
+use past::Past;
 use protocol::global::{
     Conflict, MemberId, NodeOrder, NodeProgress, Origin, PeerOrder, PeerProgress, PeerStep,
     WriteMode,
@@ -47,6 +49,9 @@ pub(crate) struct Regions {
     is_ordered: bool,
     /// The version of the order whose steps are in the log, and the newest op then.
     followed: Option<(u64, u64)>,
+    past: Past,
+    /// The system's time when this process first knew that it is a part of a region.
+    first_seen: Option<UnixMs>,
     load_clients: ClientWatch,
     marked_at: Tick,
     collect_at: Tick,
@@ -114,7 +119,9 @@ impl Regions {
         let (Some(order), Some(global)) = (&self.order, keys.global_mut()) else { return };
         global.read_only.clear();
         global.read_only.extend(order.read_only.iter().copied().filter_map(member_of));
+        global.has_old_data = self.past.is_lost();
         global.mode = match order.mode {
+            WriteMode::Writable if global.has_old_data => Mode::ReadOnly,
             WriteMode::Writable => Mode::Writable,
             WriteMode::ReadOnly => Mode::ReadOnly,
             WriteMode::ClockOff => Mode::ClockOff,
@@ -134,7 +141,9 @@ impl Regions {
         if may_write && self.is_ordered {
             self.follow_order(keys);
             lift_fences(keys, moves);
-            self.mark(keys, now);
+            if !matches!(self.past, Past::Lost(_)) {
+                self.mark(keys, now);
+            }
         } else if keys.is_replica() {
             self.followed = None;
         }
@@ -321,6 +330,7 @@ impl Regions {
             set_aside: self.set_aside,
             set_aside_file: self.set_aside_file.clone(),
             refusal: role.refuse_write(monotonic_clock()).map(|error| error.to_string()),
+            doubt: self.past.doubt(),
         }))
     }
 }

@@ -169,7 +169,7 @@ mod tests {
     use base::UnixMs;
 
     use super::*;
-    use crate::holds::Pause;
+    use crate::holds::{Debt, Pause};
 
     #[test]
     fn each_hold_stops_its_callers() {
@@ -182,7 +182,7 @@ mod tests {
             (Holds { pause, ..none() }, false, &[Client, Migrator, Step]),
             (Holds { is_departing: true, ..none() }, false, &[Client, Migrator, Step]),
             (Holds { is_failing_over: true, ..none() }, false, &[Client, Migrator, Step]),
-            (Holds { owes_slots: true, ..none() }, false, &[Client, Migrator, Step]),
+            (Holds { debts: Debt::Slots as u8, ..none() }, false, &[Client, Migrator, Step]),
             (Holds { cut_until: until, ..none() }, false, &[Client, Migrator, Step, Woken]),
             (Holds { fence_until: until, ..none() }, true, &[Client, Migrator, Woken]),
         ];

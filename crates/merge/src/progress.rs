@@ -68,6 +68,11 @@ impl Progress {
         Progress { applied: at, stable: at, settled: at, ..Progress::default() }
     }
 
+    /// The newest mark of this member. No peer can have a later position, unless this member has lost a part of its log.
+    pub fn marked(&self) -> Stamp {
+        self.marked
+    }
+
     pub fn peer(&self, member: Member) -> Option<&Peer> {
         self.peers.iter().find(|peer| peer.member == member)
     }

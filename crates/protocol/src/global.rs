@@ -154,6 +154,21 @@ pub struct NodeProgress {
     /// The error with which the node's role refuses writes now, such as for a lack of replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
+    /// Why the master takes no writes of shared keys, although its order allows them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<Doubt>,
+}
+
+/// A master's doubt that its data is the newest that this region has had.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Doubt {
+    /// The master has started from its disk, and waits for the positions of the other members.
+    Unchecked,
+    /// Another member has later writes of this timeline than the master. The region must return as a new timeline.
+    WentBack,
+    /// The new timeline has begun, and the copy has not replaced all old data yet.
+    Copying,
 }
 
 /// How far a shard has the writes of another member.
@@ -295,12 +310,28 @@ pub enum Call {
     Repair { db: u16 },
     /// Replies the newest conflicts as a list of [`Conflict`], oldest first.
     Conflicts,
+    /// From a channel of this region, while [`Outlet::is_unchecked`]: all positions of a peer in this member's writes. Replies `OK`.
+    Check { peer: MemberId, positions: Vec<SlotPosition> },
+    /// From a channel of this region: a peer has writes of this member that the log lacks. Replies `OK`.
+    WentBack(MemberId),
+    /// Replies a list of [`Definition`]. The list is empty if the regions share only some keys.
+    Definitions,
+    /// From this region. The bytes are a reply to `Definitions`, and the master adds those that it lacks. Replies `OK`.
+    Define,
 }
 
 impl Call {
     /// Whether a gateway passes this call on for another region.
     pub fn is_for_peers(&self) -> bool {
-        !matches!(self, Call::Order(_) | Call::Outlet { .. } | Call::Load)
+        !matches!(
+            self,
+            Call::Order(_)
+                | Call::Outlet { .. }
+                | Call::Load
+                | Call::Check { .. }
+                | Call::WentBack(_)
+                | Call::Define
+        )
     }
 }
 
@@ -318,6 +349,19 @@ pub struct Outlet {
     pub bytes: u64,
     /// The stamp of the newest mark of the origin in this log.
     pub marked: u64,
+    /// The master holds writes until it gets [`Call::Check`] for each peer.
+    #[serde(default)]
+    pub is_unchecked: bool,
+}
+
+/// A library of functions, a search index or an alias.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Definition {
+    /// The database of an index or an alias. `None`: a library.
+    pub db: Option<u16>,
+    pub name: Vec<u8>,
+    /// As the store has them.
+    pub bytes: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -37,7 +37,7 @@ verbs! {
     Cache = "CACHE",
     // Between nodes.
     Publish = "PUBLISH", Listens = "LISTENS", Sync = "SYNC", Slots = "SLOTS", Serves = "SERVES",
-    Owns = "OWNS", Ready = "READY", Hold = "HOLD", Release = "RELEASE",
+    Owns = "OWNS", Ready = "READY", Hold = "HOLD", Release = "RELEASE", Definitions = "DEFINITIONS",
     // From an agent to a node or a proxy. Only a proxy takes DRAIN.
     State = "STATE", Metrics = "METRICS", Settings = "SETTINGS", Routes = "ROUTES", Access = "ACCESS",
     Drain = "DRAIN", Shutdown = "SHUTDOWN",

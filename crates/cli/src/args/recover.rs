@@ -79,7 +79,7 @@ pub(crate) struct Recover {
     /// Only show what would change
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Also if the data does not fit into maxmemory or onto the hosts. With --undo: also if keys were restored since
+    /// Also if the data does not fit into maxmemory or onto the hosts, or other regions will replace it. With --undo: also if keys were restored since
     #[arg(long)]
     pub(crate) force: bool,
     /// Let keys expire later, by the time that has passed since

@@ -2,7 +2,7 @@
 
 use api::{Edition, NodeState, Usage};
 use base::size::parse as parse_size;
-use protocol::global::NodeProgress;
+use protocol::global::{Doubt, NodeProgress};
 use protocol::message::DiskRoom;
 
 use super::report::Region;
@@ -26,6 +26,18 @@ impl Region<'_> {
         for shard in self.serving_shards() {
             if self.master(shard)?.script_ms > 0 {
                 return Some(format!("a script keeps {} busy", shard.id));
+            }
+            match self.master(shard)?.global.as_ref().and_then(|it| it.doubt) {
+                Some(Doubt::Unchecked) => {
+                    return Some(format!(
+                        "{} has started, and checks its data with the other regions",
+                        shard.id
+                    ));
+                }
+                Some(Doubt::WentBack | Doubt::Copying) => {
+                    return Some(format!("{} has old data", shard.id));
+                }
+                None => {}
             }
             if !self.progress(shard).is_some_and(is_whole) {
                 return Some(format!("{} exchanges no writes with other regions", shard.id));

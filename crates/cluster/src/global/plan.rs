@@ -3,7 +3,7 @@
 use api::REGION_SILENT_MS;
 use base::Tick;
 use base::skew::is_clock_off;
-use protocol::global::{ChannelPhase, MemberId, NodeOrder, Origin};
+use protocol::global::{ChannelPhase, Doubt, MemberId, NodeOrder, Origin};
 
 use super::message::Message;
 use super::model::{Departure, Global};
@@ -208,7 +208,7 @@ fn judge_clock(region: Region<'_>) -> Option<Command> {
     Some(Global { is_clock_off: is_off, ..global.clone() }.store(Some(event.to_owned())))
 }
 
-/// Asks for a new timeline when a shard has lost its stamps, or the log that another region needs.
+/// Asks for a new timeline when a shard has lost its stamps, its newest writes, or the log that another region needs.
 fn notice_loss(region: Region<'_>) -> Option<Command> {
     let Region { desired, global, observed, now } = region;
     // A region that leaves needs its stamps only if the others must copy from it.
@@ -224,6 +224,13 @@ fn notice_loss(region: Region<'_>) -> Option<Command> {
         new.replaced.insert(shard.id);
         let event = format!("{} has lost its stamps, so this region joins again", shard.id);
         return Some(with_order(desired, new, global.order.clone()?).store(Some(event)));
+    }
+    let has_gone_back =
+        |shard: &&_| region.progress(shard).is_some_and(|it| it.doubt == Some(Doubt::WentBack));
+    if let Some(shard) = region.shards().find(has_gone_back).filter(|_| global.departure.is_none())
+    {
+        let event = format!("{} has gone back in time, so this region joins again", shard.id);
+        return Some(new.store(Some(event)));
     }
     let channels = region.shards().flat_map(|shard| region.channels(shard));
     let missing = channels.filter(|channel| channel.phase == ChannelPhase::LogMissing);

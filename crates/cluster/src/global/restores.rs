@@ -25,44 +25,50 @@ pub fn warning(desired: &State, instance: &str) -> Option<String> {
 /// Refuses a restore that cannot have the effect that its user wants.
 pub fn check(desired: &State, instance: &str, request: &RestoreRequest) -> Result<(), ApiError> {
     let Some(global @ Global { name, .. }) = desired.globals.get(instance) else { return Ok(()) };
-    let refuse =
-        |text: String, hint: String| Err(ApiError::new(ErrorCode::Conflict, text).hint(hint));
     let takes_no_key = (global.is_read_only() || global.is_removed()) && global.keys.is_empty();
-    match (&request.into, state_before_event(request)) {
-        (Destination::Keys(keys), _) if takes_no_key && !keys.dry_run && !request.dry_run => {
-            refuse(
-                format!("{instance} is a region of {name} that takes no writes"),
-                "restore the keys in a writable region, with --at".to_owned(),
-            )
+    match &request.into {
+        Destination::Keys(keys) if takes_no_key && !keys.dry_run && !request.dry_run => {
+            let text = format!("{instance} is a region of {name} that takes no writes");
+            Err(ApiError::new(ErrorCode::Conflict, text)
+                .hint("restore the keys in a writable region, with --at"))
         }
-        (Destination::InPlace, Some(state))
-            if !request.force
-                && global.keys.is_empty()
-                && overruling(desired, instance).is_some() =>
-        {
-            refuse(
-                format!(
-                    "a restore in place undoes nothing here: {instance} would copy the present data from the other regions of {name} again"
-                ),
-                format!(
-                    "`pollux restore {instance} {state} {UNDO_IN_ALL_REGIONS}` brings the keys back in all regions; --force restores in place anyway"
-                ),
+        Destination::InPlace if !request.force => {
+            // The request of an event names ops. That undo keeps the keys that were written since.
+            let is_undo = matches!(request.target, Target::Op(_)) || !request.shard_ops.is_empty();
+            let keys = if is_undo { UNDO_IN_ALL_REGIONS } else { "--keys '*'" };
+            let command = format!("pollux restore {instance} {} {keys}", restored_state(request));
+            check_lasts(
+                desired,
+                instance,
+                &format!("`{command}` brings the keys back in all regions"),
             )
         }
         _ => Ok(()),
     }
 }
 
-/// The options that name the restored state, if the request names ops, as the event of a removal does.
-fn state_before_event(request: &RestoreRequest) -> Option<String> {
+/// Refuses a restore in place of which no key would last. `instead`: what the user can do.
+/// The keys outside of `--keys` do last, so such a region gets only the [`warning`].
+pub fn check_lasts(desired: &State, instance: &str, instead: &str) -> Result<(), ApiError> {
+    let global = overruling(desired, instance).filter(|global| global.keys.is_empty());
+    let Some(Global { name, .. }) = global else { return Ok(()) };
+    let text = format!(
+        "a restore in place does not last here: {instance} would copy the shared keys from the other regions of {name} again"
+    );
+    Err(ApiError::new(ErrorCode::Conflict, text)
+        .hint(format!("{instead}; --force restores in place anyway")))
+}
+
+/// The options that name the restored state.
+fn restored_state(request: &RestoreRequest) -> String {
     let ops = Vec::from_iter(request.shard_ops.iter().map(|(shard, op)| format!("{shard}:{op}")));
     let mut options = match &request.target {
         Target::Op(op) => format!("--op {op}"),
-        Target::At(at) if !ops.is_empty() => {
-            format!("--at {} --shard-ops {}", DateTime::of(*at), ops.join(","))
-        }
-        Target::At(_) | Target::Backup(_) | Target::Newest => return None,
+        Target::At(at) if ops.is_empty() => format!("--at {}", DateTime::of(*at)),
+        Target::At(at) => format!("--at {} --shard-ops {}", DateTime::of(*at), ops.join(",")),
+        Target::Backup(id) => format!("--backup {id}"),
+        Target::Newest => "--at TIME".to_owned(),
     };
     options.extend(request.timeline.map(|timeline| format!(" --timeline {timeline}")));
-    Some(options)
+    options
 }

@@ -100,16 +100,24 @@ async fn compare(
         true => gateway::repair(&global.access, &here, &found.differences).await?,
         false => 0,
     };
-    let shown = |Difference { db, key, is_here, is_there }: Difference| {
-        let key = key[..key.len().min(KEY_BYTES_MAX)].escape_ascii().to_string();
-        KeyDifference { db, key, is_here, is_there }
+    let text = |name: &[u8]| name[..name.len().min(KEY_BYTES_MAX)].escape_ascii().to_string();
+    let shown = |Difference { db, key, is_here, is_there }: Difference| KeyDifference {
+        db,
+        key: text(&key),
+        is_here,
+        is_there,
     };
+    let definitions = found.differing_definitions.iter().map(|(db, name)| match db {
+        None => format!("function library {}", text(name)),
+        Some(db) => format!("index or alias {} of db {db}", text(name)),
+    });
     Ok(RegionComparison {
         region: global.roster.name_of(site).to_owned(),
         keys: found.keys,
         unsettled_keys: found.unsettled_keys,
         differing_keys: found.differing_keys,
         repaired_keys,
+        differing_definitions: definitions.take(NAMED_COUNT_MAX).collect(),
         differences: found.differences.into_iter().take(NAMED_COUNT_MAX).map(shown).collect(),
     })
 }

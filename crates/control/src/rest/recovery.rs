@@ -93,6 +93,10 @@ pub(super) async fn restore_file(
         return Err(forbidden(text.to_owned()).into());
     }
     let mut request: RestoreFile = parse(&body)?;
+    if !request.force {
+        let instead = "restore the file into a new instance, or let the other regions leave first";
+        restores::check_lasts(&app.controller.consensus.state(), &name, instead)?;
+    }
     request.source.check().map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
     request.file = base::text::shortened(&request.file, FILE_BYTES_MAX);
     check_living(&app, &name)?;
@@ -194,6 +198,8 @@ pub(super) async fn undo(
     check_living(&app, &name)?;
     if !force {
         check_newest(&app, &name)?;
+        let instead = "a restore with --at and --keys '*' takes all regions back";
+        restores::check_lasts(&app.controller.consensus.state(), &name, instead)?;
     }
     let former = app.controller.with(|state, _, _| {
         let id = state.instances.get(&name).and_then(|instance| state.id_of(instance));

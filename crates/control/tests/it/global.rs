@@ -43,6 +43,7 @@ fn progress(ShardOrder { node, .. }: &ShardOrder) -> Box<NodeProgress> {
         set_aside: 0,
         set_aside_file: None,
         refusal: None,
+        doubt: None,
     })
 }
 

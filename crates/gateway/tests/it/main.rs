@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::{ClusterId, Incarnation, NodeId, ShardId, Slot, SlotSet};
 use gateway::{Client, Difference, Error, Identity, Master, Region, Shard};
-use protocol::global::{Call, Digests, GlobalAccess, KeyDigest};
+use protocol::global::{Call, Definition, Digests, GlobalAccess, KeyDigest};
 use protocol::handshake::Peer;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -84,6 +84,10 @@ fn answer(call: &Call, keys: Keys) -> String {
             });
             serde_json::to_string(&listed.collect::<Vec<_>>())
         }
+        Call::Definitions => {
+            let name = keys.len().to_string().into_bytes();
+            serde_json::to_string(&[Definition { db: None, name, bytes: Vec::new() }])
+        }
         _ => serde_json::to_string(call),
     };
     json.unwrap()
@@ -120,4 +124,6 @@ async fn the_verifier_names_settled_differences_and_counts_the_rest() {
     assert_eq!((found.keys, found.unsettled_keys, found.differing_keys), (3, 1, 1));
     let mine = Difference { db: 0, key: b"mine".to_vec(), is_here: true, is_there: false };
     assert_eq!(found.differences, [mine]);
+    // Each region has one library, which is named after its number of keys.
+    assert_eq!(found.differing_definitions, [(None, b"2".to_vec()), (None, b"3".to_vec())].into());
 }

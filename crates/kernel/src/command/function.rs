@@ -67,9 +67,11 @@ fn load(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     }
     let (code, is_replacing) = (args.key(last), last > 2);
     cx.command.keys.check_room([code.len()].into_iter())?;
-    let (functions, _) = functions(cx);
     let replaced = LibraryHeader::parse(code).ok().map(|header| header.name);
-    let replaced = replaced.as_deref().filter(|_| is_replacing);
+    let replaced = replaced
+        .as_deref()
+        .filter(|name| is_replacing || cx.command.keys.repeats_in_region(None, name, code));
+    let (functions, _) = functions(cx);
     let library = functions.prepare(code, replaced, CLIENT_TIME).map_err(error)?;
     let name = library.name.clone();
     functions.link(library);

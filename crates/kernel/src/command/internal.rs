@@ -26,6 +26,7 @@
 //!   ROUTES <JSON of base::routes::Routes>            which shard has which slots, and where its nodes are
 //!   MOVES <JSON> [version]                           the shard's part in moves of slots: see crate::moves
 //!   SLOTS <move> <slots> <position> [COMPARE]        by a master of another shard: it copies these slots from here
+//!   DEFINITIONS                                      by the empty replacement of a shard: all functions and indexes, as JSON
 //!   SERVES <slots>                                   by the same, before it deletes its copy: OK if this master serves them all
 //!   OWNS <slots>                                     the same to a replica: OK if its routes give them all to its shard
 //!   LISTENS <0 | 1>                                  by another node: whether clients listen there that came without a proxy
@@ -192,6 +193,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Client => client(cx, peer, &words)?,
         Verb::Sync => return sync(cx, peer, epoch, &words),
         Verb::Slots => return slots(cx, peer, &words),
+        Verb::Definitions => return definitions(cx, &words),
         Verb::Serves => has_slots(cx, &words, Sharding::serves_all)?,
         Verb::Owns => has_slots(cx, &words, Sharding::owns_all)?,
         Verb::Publish => return publish(cx, peer, &words),
@@ -327,6 +329,15 @@ fn global(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
         && cx.node.may_mark(keys, monotonic_clock());
     let role = cx.node.replication.as_deref().expect("a node of a cluster");
     let bytes = words.get(1).copied().unwrap_or_default();
+    if call == Call::Define {
+        if !may_write {
+            return Err(ErrorReply::new("TRYAGAIN this node is no master, or holds writes").into());
+        }
+        let added = crate::definitions::add(bytes, keys, &mut cx.node.scripts.functions);
+        added.map_err(|error| ErrorReply::from(format!("ERR invalid definitions: {error}")))?;
+        cx.command.reply.ok();
+        return Ok(());
+    }
     let is_full = cx.node.eviction.is_overfull(&cx.node.env, &cx.node.front, keys, bytes.len());
     keys.global_mut().into_iter().for_each(|global| global.shard.is_full = is_full);
     match cx.node.regions.call(&call, bytes, keys, role, &cx.node.env.counters, may_write)? {
@@ -657,6 +668,12 @@ fn slots(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     let request = SlotsRequest::parse(words)?;
     cx.node.moves.check_slots(&cx.node.env.clock, cx.command.keys, &request)?;
     cx.node.front.requests.push(Request::Give(cx.command.session.token, Box::new(request)));
+    Ok(())
+}
+
+fn definitions(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
+    count(words, 0)?;
+    cx.command.reply.bulk(&crate::definitions::encode(cx.command.keys));
     Ok(())
 }
 

@@ -75,5 +75,6 @@ fn holder(table: &Table, args: &Args<'_>) -> Option<Id> {
         }
         Call::Repair { .. } => table.holder(bytes),
         Call::Order(_) | Call::Outlet { .. } | Call::Positions(_) | Call::Conflicts => None,
+        Call::Check { .. } | Call::WentBack(_) | Call::Definitions | Call::Define => None,
     }
 }

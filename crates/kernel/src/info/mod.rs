@@ -556,6 +556,8 @@ fn pollux(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("pollux_disk_refused_ms", disk.refused_ms);
     out.field("pollux_disk_full_errors", disk.troubles.full);
     out.field("pollux_disk_failures", disk.troubles.failed);
+    let definitions = keys.store().definitions_digest();
+    out.field("pollux_definitions_digest", format_args!("{definitions:016x}"));
     let scrub = keys.scrub.report();
     let percent = scrub.percent.map_or("-1".to_owned(), |percent| percent.to_string());
     out.field("pollux_scrub_percent", percent);

@@ -26,6 +26,10 @@ const SHOWN_BYTES_MAX: usize = 256;
 /// The buffer for notes is given back when it has grown beyond this (bytes).
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 
+const OLD_DATA: ErrorReply = ErrorReply::new(
+    "READONLY this region has old data, and takes writes again when it has copied the data of the other regions",
+);
+
 pub(crate) fn ranges_of(slots: &SlotSet) -> Vec<Slots> {
     slots.ranges().into_iter().map(|(first, last)| first.get()..last.get() + 1).collect()
 }
@@ -91,7 +95,10 @@ impl Host for Writer<'_> {
     }
 
     fn apply(&mut self, db: u16, effect: &Effect<'_>) {
-        let outcome = self.keys.apply_in(db, effect, Flags::NONE);
+        let outcome = match effect {
+            Effect::FlushDb | Effect::FlushAll => self.flush_keys(db, effect),
+            _ => self.keys.apply_in(db, effect, Flags::NONE),
+        };
         self.events.iter_mut().for_each(|events| events.add(effect, outcome));
         // These may open entries for a blocked XREADGROUP.
         if let Effect::StreamSetGroup { key, .. } | Effect::StreamClaim { key, .. } = effect {
@@ -156,6 +163,19 @@ impl Host for Writer<'_> {
 }
 
 impl Writer<'_> {
+    /// The flush of another region. The indexes of this region stay, because the undo in that region could not bring them back.
+    fn flush_keys(&mut self, db: u16, flush: &Effect<'_>) -> store::Outcome {
+        let is_flushed = |own: u16| own == db || *flush == Effect::FlushAll;
+        let indexes = self.keys.store.indexes().filter(|(own, ..)| is_flushed(*own));
+        let kept =
+            Vec::from_iter(indexes.map(|(db, name, it)| (db, name.to_vec(), it.bytes.clone())));
+        let outcome = self.keys.apply_in(db, flush, Flags::NONE);
+        for (db, name, definition) in &kept {
+            self.keys.apply_in(*db, &Effect::IndexSet { name, definition }, Flags::NONE);
+        }
+        outcome
+    }
+
     /// Stamps a write in the timeline that has its slot.
     pub(crate) fn stamp(
         &mut self,
@@ -349,7 +369,8 @@ impl Keyspace {
         let _ = catalog::keys(spec, args, |at, _| {
             is_shared |= global.shard.filter().shares(args.key(at))
         });
-        (is_shared && spec.has(Flag::Write)).then(|| error_of(refusal))
+        (is_shared && spec.has(Flag::Write))
+            .then(|| if global.has_old_data { OLD_DATA } else { error_of(refusal) })
     }
 
     /// A flush cannot be stamped while slots are handed over.

@@ -100,13 +100,15 @@ impl Comparison {
         Ok(())
     }
 
-    pub(super) fn look(&mut self) -> Verdict {
-        let (at, found) = match self {
+    /// `takes_definitions`: the move brings the functions, indexes and aliases, so these must be equal as well.
+    pub(super) fn look(&mut self, takes_definitions: bool) -> Verdict {
+        let (at, found, definitions_differ) = match self {
             Comparison::Walking { at, own, theirs } if !own.is_lost() => {
                 let Some((own, theirs)) = own.digests().zip(theirs.as_ref()) else {
                     return Verdict::None;
                 };
-                (*at, own.differences(theirs).slots)
+                let found = own.differences(theirs);
+                (*at, found.slots, found.libraries && theirs.covers_definitions())
             }
             Comparison::Walking { .. } | Comparison::Spoiled => {
                 *self = Comparison::Asked;
@@ -114,6 +116,13 @@ impl Comparison {
             }
             Comparison::Asked | Comparison::AtMark(_) | Comparison::Over => return Verdict::None,
         };
+        if definitions_differ && takes_definitions {
+            let why = "the functions, indexes or aliases of the copy differ from the original";
+            return Verdict::Differs(why.to_owned());
+        } else if definitions_differ {
+            // Clients change both shards, but not at the same moment. Direct clients may change only one.
+            tracing::warn!("the giving shard has other functions, indexes or aliases");
+        }
         if found.is_empty() {
             tracing::info!(op = at, "the copy of slots is equal to the original");
             *self = Comparison::Over;

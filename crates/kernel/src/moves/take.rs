@@ -104,8 +104,8 @@ pub(super) struct Take {
     is_new_shard: bool,
     /// When another move gave this shard its first slots, by the time of the giving shard.
     first_slots_at: Option<UnixMs>,
-    /// The oldest move into a new shard brings the libraries of functions as well.
-    takes_libraries: bool,
+    /// The oldest move into a new shard brings the functions, indexes and aliases. They replace those of the shard.
+    takes_definitions: bool,
     /// Since when the giving shard holds commands on the slots. It counts until that shard says otherwise: without a link it may go
     /// on holding them.
     fence: Fence,
@@ -191,7 +191,8 @@ impl Take {
     /// Another move may have given this shard its first slots. Earlier flushes of the giving shard will not come here.
     pub(super) fn note_routes(&mut self, keys: &Keyspace) {
         if self.is_new_shard && keys.serves_any(&SlotSet::all()) {
-            (self.is_new_shard, self.takes_libraries, self.flushed) = (false, false, Flushed::Both);
+            (self.is_new_shard, self.takes_definitions) = (false, false);
+            self.flushed = Flushed::Both;
             self.first_slots_at = Some(UnixMs(keys.now().0.saturating_sub_signed(self.shift_ms)));
         }
     }
@@ -273,7 +274,7 @@ impl Take {
 
     /// Compares the copy with the giving shard: all of it by digests once, and its number of keys at each fence.
     fn compare(&mut self, keys: &Keyspace, slots: &SlotSet, now: Tick) {
-        match self.comparison.look() {
+        match self.comparison.look(self.takes_definitions) {
             Verdict::None => {}
             Verdict::Again => self.hang_up(now),
             Verdict::Differs(why) => return self.lose(why),
@@ -319,14 +320,17 @@ impl Take {
     }
 
     /// What was to go has gone.
-    fn end_removal(&mut self, order: Order<'_>, keys: &Keyspace) {
+    fn end_removal(&mut self, order: Order<'_>, keys: &mut Keyspace) {
         self.removal = None;
         if self.stage == Stage::Cleaning {
             // SWAPDB may have brought more.
             match keys.count_in(order.slots) {
                 0 => {
                     self.stage = Stage::Copying;
-                    self.takes_libraries = self.is_new_shard && order.is_oldest;
+                    self.takes_definitions = self.is_new_shard && order.is_oldest;
+                    if self.takes_definitions {
+                        keys.drop_definitions_unseen();
+                    }
                 }
                 _ => self.removal = Some(Removal::of_all(keys)),
             }
@@ -456,6 +460,9 @@ impl Take {
                 let is_all = effect == Effect::FlushAll;
                 let removal = if is_all { Removal::of_all(keys) } else { Removal::of(vec![db]) };
                 self.removal = Some(removal);
+                if self.takes_definitions {
+                    keys.drop_indexes_unseen(if is_all { 0..keys.databases() } else { db..db + 1 });
+                }
                 self.flushed = match self.flushed {
                     flushed if Some(record.head.time) < self.first_slots_at => flushed,
                     Flushed::Here(_) => Flushed::Both,
@@ -471,7 +478,12 @@ impl Take {
             | Effect::FunctionDelete { .. }
             | Effect::FunctionFlush
             | Effect::IndexSet { .. }
-            | Effect::IndexDelete { .. } => self.apply_to_libraries(keys, db, &effect)?,
+            | Effect::IndexDelete { .. } => {
+                // Clients change the definitions of a shard with slots themselves.
+                if self.takes_definitions {
+                    keys.apply_unseen(db, &effect).map_err(|error| error.to_string())?;
+                }
+            }
             // After the loss of a shard, the giver may lack the key groups of this shard.
             _ if !keys.grouping().is_empty()
                 && effect.only_key().is_some_and(|key| !keys.is_taking(key)) =>
@@ -496,31 +508,6 @@ impl Take {
     fn place_of(&self, db: u16) -> Result<u16, String> {
         let place = self.dbs.get(usize::from(db)).copied();
         place.ok_or_else(|| format!("this shard has no database {db}"))
-    }
-
-    /// Clients change libraries and indexes in all shards at once. A new shard lacks only the older definitions: these come with
-    /// the image, and the later changes come again.
-    fn apply_to_libraries(
-        &self,
-        keys: &mut Keyspace,
-        db: u16,
-        effect: &Effect<'_>,
-    ) -> Result<(), String> {
-        let is_there = match effect {
-            Effect::FunctionLoad { name, .. } if !self.is_following() => {
-                keys.store().libraries().get(name).is_some()
-            }
-            // Setting the same definition again would build the index again.
-            Effect::IndexSet { name, definition } => {
-                let own = keys.store().db(db).indexes().get(*name);
-                own.is_some_and(|own| !self.is_following() || *own.bytes == **definition)
-            }
-            _ => false,
-        };
-        if !self.takes_libraries || is_there {
-            return Ok(());
-        }
-        keys.apply_unseen(db, effect).map_err(|error| error.to_string())
     }
 
     /// The effect with the times and databases of this shard. `None`: there is nothing to do here.

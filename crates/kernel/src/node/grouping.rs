@@ -4,7 +4,7 @@
 //!
 //! | the replacement | with the answer |
 //! |---|---|
-//! | is empty | takes that grouping |
+//! | is empty | takes that grouping, and then the functions, indexes and aliases of an older shard |
 //! | comes from an archive that lacks the last rounds | redirects the keys that those rounds moved away, until new rounds have run |
 //!
 //! A master cannot tell whether its data is from such an archive, so every new master asks. Most masters serve meanwhile.
@@ -17,6 +17,7 @@ use protocol::Verb;
 use replication::slots::{Question, SlotsTarget};
 use wire::resp::response::Response;
 
+use crate::holds::Debt;
 use crate::keyspace::Keyspace;
 use crate::node::Node;
 
@@ -34,6 +35,8 @@ pub(crate) struct GroupingRequest {
     retry_at: Tick,
     /// Present while a shard with data lacks the answer.
     begun: Option<Tick>,
+    /// An empty shard has the grouping, and asks for the definitions.
+    wants_definitions: bool,
 }
 
 impl GroupingRequest {
@@ -45,7 +48,7 @@ impl GroupingRequest {
 impl Node {
     /// Whether this master does not know yet which keys belong to its slots. Reads wait, too.
     pub(crate) fn lacks_grouping(&self, keys: &Keyspace) -> bool {
-        self.env.holds.owes_slots && (keys.is_blank() || self.may_lack_rounds(keys))
+        self.env.holds.owes(Debt::Slots) && (keys.is_blank() || self.may_lack_rounds(keys))
     }
 
     /// The grouping of the other shards, if this master lacks rounds that those shards have run.
@@ -59,12 +62,7 @@ impl Node {
     pub(super) fn learn_grouping(&mut self, keys: &mut Keyspace, now: Tick) -> bool {
         self.grouping_ahead = None;
         if keys.is_blank() {
-            // Without the parameter, groups exist only while they are being dissolved. Then the shard asks only once.
-            let needs_answer = !self.env.config.settings().keep_together.is_empty();
-            let Poll::Ready(theirs) = self.ask_older_shard(now, needs_answer) else { return false };
-            theirs.inspect(|grouping| keys.adopt_grouping(grouping));
-            self.grouping_request = GroupingRequest::default();
-            return true;
+            return self.fill_blank(keys, now);
         }
         self.grouping_request.begun.get_or_insert(now);
         self.compare_grouping(keys, now);
@@ -76,6 +74,31 @@ impl Node {
         let is_late = self.grouping_request.is_late(now);
         self.grouping_ahead = is_late.then(|| Grouping::NONE.with(&(0..Slot::COUNT), wanted));
         is_late
+    }
+
+    /// [`Node::learn_grouping`] for an empty shard.
+    fn fill_blank(&mut self, keys: &mut Keyspace, now: Tick) -> bool {
+        if !self.grouping_request.wants_definitions {
+            // Without the parameter, groups exist only while they are being dissolved. Then the shard asks only once.
+            let needs_answer = !self.env.config.settings().keep_together.is_empty();
+            let Poll::Ready(theirs) = self.ask_for_grouping(now, needs_answer) else {
+                return false;
+            };
+            theirs.inspect(|grouping| keys.adopt_grouping(grouping));
+            self.grouping_request =
+                GroupingRequest { wants_definitions: true, ..Default::default() };
+        }
+        // A master before 0.6.0 does not know this request, so a refusal is final.
+        let Poll::Ready(json) = self.ask_older_shard(Verb::Definitions, now, false) else {
+            return false;
+        };
+        if let Some(json) = json
+            && let Err(error) = crate::definitions::add(&json, keys, &mut self.scripts.functions)
+        {
+            tracing::warn!(%error, "the definitions of the other shards cannot be read");
+        }
+        self.grouping_request = GroupingRequest::default();
+        true
     }
 
     #[inline]
@@ -90,7 +113,7 @@ impl Node {
         } else if keys.transactions.table.is_all_locked() {
             // A round may be changing the grouping, and would outdate the answer.
             self.grouping_request.pending = None;
-        } else if let Poll::Ready(theirs) = self.ask_older_shard(now, true) {
+        } else if let Poll::Ready(theirs) = self.ask_for_grouping(now, true) {
             self.grouping_ahead = theirs.filter(|theirs| theirs != keys.grouping());
             self.grouping_request = GroupingRequest::default();
         }
@@ -109,8 +132,17 @@ impl Node {
             && !keys.transactions.table.is_all_locked()
     }
 
-    /// `None`: no shard tells its grouping. `needs_answer`: a failed request is repeated.
-    fn ask_older_shard(&mut self, now: Tick, needs_answer: bool) -> Poll<Option<Grouping>> {
+    fn ask_for_grouping(&mut self, now: Tick, needs_answer: bool) -> Poll<Option<Grouping>> {
+        self.ask_older_shard(Verb::Grouping, now, needs_answer).map(|text| Grouping::parse(&text?))
+    }
+
+    /// `None`: no shard answers. `needs_answer`: a failed request is repeated.
+    fn ask_older_shard(
+        &mut self,
+        verb: Verb,
+        now: Tick,
+        needs_answer: bool,
+    ) -> Poll<Option<Vec<u8>>> {
         // A shard without slots gets the grouping with its first slots.
         let sharding = self.sharding.as_ref().filter(|sharding| !sharding.has_no_slots());
         let (Some(sharding), Some(role)) = (sharding, &self.replication) else {
@@ -124,10 +156,8 @@ impl Node {
         if let Some(pending) = &request.pending {
             let Some(answer) = pending.outcome() else { return Poll::Pending };
             (request.pending, request.retry_at) = (None, retry_at);
-            if let Ok(Response::Bulk(text)) = &answer
-                && let Some(grouping) = Grouping::parse(text)
-            {
-                return Poll::Ready(Some(grouping));
+            if let Ok(Response::Bulk(text)) = answer {
+                return Poll::Ready(Some(text));
             }
             // A master of 0.4.0 answers only proxies.
             return unanswered(answer.is_err_and(|why| why.contains("a proxy says POLLUX SERVE")));
@@ -146,11 +176,9 @@ impl Node {
             let (identity, epoch) = (role.identity().clone(), role.epoch());
             let target =
                 SlotsTarget { identity, epoch, shard, node: master.node, address: master.address };
-            let words = vec![Verb::COMMAND.into(), Verb::Grouping.name().into()];
+            let words = vec![Verb::COMMAND.into(), verb.name().into()];
             request.pending = Question::send(target, words, self.front.net.wake_handle())
-                .inspect_err(
-                    |error| tracing::warn!(%error, %shard, "cannot ask for the key groups"),
-                )
+                .inspect_err(|error| tracing::warn!(%error, %shard, "cannot ask an older shard"))
                 .ok();
         }
         Poll::Pending

@@ -5,6 +5,7 @@ use base::routes::Routes;
 use tracing::info;
 
 use crate::clock::monotonic_clock;
+use crate::holds::Debt;
 use crate::keyspace::Keyspace;
 use crate::node::Node;
 use crate::sharding::{Sharding, Standing};
@@ -20,7 +21,7 @@ impl Node {
         let mut former = self.sharding.take();
         if routes.shards.is_empty() {
             keys.serve_slots(None);
-            self.env.holds.owes_slots = false;
+            self.env.holds.set_debt(Debt::Slots, false);
             // There are no proxies any more either.
             self.front.close_where(|session| session.is_proxied);
             return self.reroute_messages();
@@ -44,16 +45,17 @@ impl Node {
         self.moves.hold_fenced(self.sharding.as_deref_mut());
         if has_changed {
             self.let_slots_go(keys);
-            self.env.holds.owes_slots = is_master;
+            self.env.holds.set_debt(Debt::Slots, is_master);
             self.record_slots(keys);
         }
     }
 
     /// Writes down which slots the shard has from now on, if that is due, and as soon as anything may be written.
     pub(crate) fn record_slots(&mut self, keys: &mut Keyspace) {
-        if !std::mem::take(&mut self.env.holds.owes_slots) {
+        if !self.env.holds.owes(Debt::Slots) {
             return;
         }
+        self.env.holds.set_debt(Debt::Slots, false);
         if self.sharding.is_none()
             || !self.replication.as_ref().is_some_and(|role| role.is_master())
         {
@@ -68,7 +70,7 @@ impl Node {
         {
             keys.mark_slots(sharding.routes().version, sharding.slots());
         } else {
-            self.env.holds.owes_slots = true;
+            self.env.holds.set_debt(Debt::Slots, true);
         }
     }
 

@@ -12,6 +12,8 @@ use wire::resp::reply::ErrorReply;
 use wire::varint::take_bytes;
 
 use super::{Regions, copy, id_of, is_held, member_of, own_slots};
+use crate::clock::monotonic_clock;
+use crate::definitions;
 use crate::keyspace::{Global, Keyspace};
 use crate::replicate::Replication;
 use crate::stats::Stats;
@@ -54,10 +56,28 @@ impl Regions {
             .filter(|_| role.is_master() && (may_write || !writes))
             .ok_or(NOT_NOW)?;
         let json = match *call {
-            Call::Order(_) => return Err(ErrorReply::SYNTAX),
+            Call::Order(_) | Call::Define => return Err(ErrorReply::SYNTAX),
             Call::Outlet { origin, position } => {
-                serde_json::to_vec(&outlet(keys, global, role, origin, position))
+                let is_unchecked = self.past.note_channel(monotonic_clock());
+                let outlet = outlet(keys, global, role, origin, position);
+                serde_json::to_vec(&Outlet { is_unchecked, ..outlet })
             }
+            Call::Check { peer, ref positions } => {
+                self.past.check((keys, global), peer, positions);
+                self.set_mode(keys);
+                return Ok(None);
+            }
+            Call::WentBack(member) => {
+                // A channel of an earlier timeline may still run.
+                if member == id_of(global.shard.member()) {
+                    self.past.lose(member);
+                    self.set_mode(keys);
+                }
+                return Ok(None);
+            }
+            // Regions that share only some keys may serve different applications.
+            Call::Definitions if !global.shard.filter().0.is_empty() => Ok(b"[]".to_vec()),
+            Call::Definitions => Ok(definitions::encode(keys)),
             Call::Positions(member) => {
                 let positions = positions(global, member)
                     .map(|(slots, stamp)| position(&slots, stamp))
@@ -157,7 +177,8 @@ fn outlet(
     };
     let (ops, bytes) =
         (global.writes.saturating_sub(place.writes), global.bytes.saturating_sub(place.bytes));
-    Outlet { after: place.op, held, newest: keys.newest_op(), ops, bytes, marked: marked.bits() }
+    let (newest, marked) = (keys.newest_op(), marked.bits());
+    Outlet { after: place.op, held, newest, ops, bytes, marked, is_unchecked: false }
 }
 
 /// The slot, if this shard has it and it is global.

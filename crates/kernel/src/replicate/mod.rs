@@ -61,6 +61,7 @@ use crate::boot;
 use crate::clock::{awake_clock, monotonic_clock, wall_clock};
 use crate::environment::Environment;
 use crate::frontend::Ask;
+use crate::holds::Debt;
 use crate::keyspace::Keyspace;
 use crate::persist::restore::{LOAD_SLICE, REPORT_EVERY};
 use crate::persist::{Restore, RestoreError};
@@ -203,6 +204,11 @@ impl Replication {
 
     pub(crate) fn is_master(&self) -> bool {
         matches!(self.role, Role::Master(_))
+    }
+
+    /// Whether this process has had the data of a running master.
+    pub(crate) fn has_followed(&self) -> bool {
+        self.followed != Epoch(0)
     }
 
     pub(crate) fn epoch(&self) -> Epoch {
@@ -569,7 +575,7 @@ impl Replication {
         }
         if around.sharding.is_some() {
             around.front.pubsub.kept.begin_mastership(monotonic_clock());
-            around.env.holds.owes_slots = true;
+            around.env.holds.set_debt(Debt::Slots, true);
             // Also without `proxy-cache-bytes`: a proxy may have other settings than this node.
             around.keys.interest.caches.begin_mastership(monotonic_clock());
             // What the former master has promised for a cut holds for this one, too.

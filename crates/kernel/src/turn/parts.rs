@@ -10,6 +10,7 @@ use net::Token;
 use super::Executor;
 use crate::clock::{awake_clock, monotonic_clock};
 use crate::execute::ExecutionContext;
+use crate::holds::Debt;
 use crate::interop::source::serve;
 use crate::stop::TimeoutReply;
 use crate::tracking::Current;
@@ -172,8 +173,12 @@ impl Executor {
     #[cold]
     fn tend_regions(&mut self) {
         let now = monotonic_clock();
-        let may_write = self.node.may_mark(&self.keys, now);
         let node = &mut self.node;
+        if let Some(role) = node.replication.as_deref().filter(|_| !node.env.is_loading) {
+            let is_unchecked = node.regions.review_past(&self.keys, role, now);
+            node.env.holds.set_debt(Debt::PastCheck, is_unchecked);
+        }
+        let may_write = node.may_mark(&self.keys, now);
         node.regions.poll(&mut self.keys, &node.moves, &mut node.env.clock, may_write, now);
     }
 

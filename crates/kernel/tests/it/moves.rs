@@ -509,6 +509,47 @@ fn a_copy_goes_on_where_its_link_has_ended() {
 }
 
 #[test]
+fn a_shard_without_slots_takes_the_whole_set_of_definitions_at_each_move() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut shards = Shards::start(dir.path());
+    let settings = r#"SETTINGS {"instance":"shop","params":{"enable-search":"yes"},"users":{}}"#;
+    shards.agents[0].order(settings);
+    let load = |shards: &mut Shards, name: &str, version: u32| {
+        let code = format!(
+            "#!lua name={name}\nredis.register_function('{name}', function() return {version} end)"
+        );
+        let words = ["FUNCTION", "LOAD", "REPLACE", &code].map(str::as_bytes);
+        let reply = shards.clients[0].call(&words).unwrap();
+        assert_eq!(text(&reply), name);
+    };
+    let digests = |shards: &mut Shards| {
+        [0, 1].map(|shard: usize| -> String {
+            shards.clients[shard].info_field("everything", "pollux_definitions_digest").unwrap()
+        })
+    };
+    load(&mut shards, "kept", 1);
+    load(&mut shards, "dropped", 1);
+    for index in ["old", "new"] {
+        assert_eq!(shards.say(0, &format!("FT.CREATE {index} SCHEMA a TAG")), "OK");
+    }
+    shards.copy();
+    shards.order(0, None);
+    shards.drop_copy(1);
+    load(&mut shards, "kept", 2);
+    for line in ["FUNCTION DELETE dropped", "FT.DROPINDEX old", "FT.ALTER new SCHEMA ADD b TAG"] {
+        assert_eq!(shards.say(0, line), "OK");
+    }
+    shards.copy();
+    let [given, taken] = digests(&mut shards);
+    assert_eq!(given, taken);
+    // No client sends this flush to the new shard.
+    assert_eq!(shards.say(0, "FLUSHALL"), "OK");
+    shards.hand_over();
+    let [flushed, taken] = digests(&mut shards);
+    assert!(flushed == taken && flushed != given);
+}
+
+#[test]
 fn a_move_that_is_given_up_leaves_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
     let mut shards = Shards::start(dir.path());
@@ -529,7 +570,7 @@ fn a_move_that_is_given_up_leaves_nothing_behind() {
 }
 
 #[test]
-fn the_empty_replacement_of_a_shard_serves_only_with_the_key_groups_of_the_others() {
+fn the_empty_replacement_of_a_shard_serves_only_with_the_groups_and_functions_of_the_others() {
     let (dir, at) = (tempfile::tempdir().unwrap(), [free_endpoint(), free_endpoint()]);
     let nodes = [0, 1].map(|shard: u32| {
         Node::start_of(dir.path(), shard + 1, ShardId(shard), at[shard as usize])
@@ -541,8 +582,11 @@ fn the_empty_replacement_of_a_shard_serves_only_with_the_key_groups_of_the_other
     send(&mut link, &Request::End { id: id(1), is_committed: true });
     // The plain slot of this key, 4983, belongs to the replacement.
     assert_eq!(text(&survivor.say("SET q:2 kept")), "OK");
+    let code = b"#!lua name=app\nredis.register_function('one', function() return 1 end)";
+    assert_eq!(text(&survivor.call(&[b"FUNCTION", b"LOAD", code]).unwrap()), "app");
 
     let mut replacement = agents[1].make_master(1, at[1], LONG_MS);
+    assert_eq!(replacement.say("FCALL one 1 bar"), Response::Integer(1));
     for command in ["GET q:2", "SET q:2 lost"] {
         assert_eq!(text(&replacement.say(command)), format!("MOVED 11377 {}", at[0]));
     }

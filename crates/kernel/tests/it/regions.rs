@@ -9,8 +9,8 @@ use std::ops::ControlFlow;
 use binlog::Survey;
 use merge::Batcher;
 use protocol::global::{
-    Call, Loaded, MemberId, Merged, NodeOrder, Origin, PeerOrder, PeerStep, SlotRange, WriteMode,
-    time_of,
+    Call, Doubt, Loaded, MemberId, Merged, NodeOrder, Origin, PeerOrder, PeerStep, SlotPosition,
+    SlotRange, WriteMode, time_of,
 };
 use tempfile::TempDir;
 use testkit::client::Client;
@@ -146,6 +146,72 @@ impl Region {
 
 fn exchange(a: &mut Region, b: &mut Region) {
     assert_eq!((a.send(b), b.send(a)), (None, None));
+}
+
+#[test]
+fn a_restarted_master_takes_no_write_before_its_peer_has_confirmed_its_past() {
+    for lead in [0, 1] {
+        let (mut a, mut b) = pair();
+        // The newest mark then covers all slots.
+        exchange(&mut a, &mut b);
+        let Region { node, order, _dir: dir, .. } = b;
+        let node = node.restart(dir.path());
+        let (mut agent, link) = (node.agent(), node.agent().into_link());
+        let client = agent.make_master(2, free_endpoint(), LONG_MS);
+        let mut b = Region { client, agent, link, node, order, _dir: dir };
+        b.call(&Call::Order(Some(b.order.clone())), &[]).unwrap();
+        let doubt = |state: &api::NodeState| state.global.as_ref().and_then(|it| it.doubt);
+        let marked = b.agent.until(|it| doubt(it) == Some(Doubt::Unchecked)).global.unwrap().marked;
+        b.client.ask("SET key 1");
+        let slots = SlotRange { start: 0, end: 16384 };
+        let positions = vec![SlotPosition { slots, stamp: marked + lead }];
+        b.call(&Call::Check { peer: A, positions }, &[]).unwrap();
+        let reply = flat(&b.client.hear());
+        if lead == 0 {
+            assert_eq!((reply.as_str(), doubt(&b.agent.state())), ("OK", None));
+            continue;
+        }
+        assert!(reply.contains("old data"), "{reply}");
+        assert_eq!(doubt(&b.agent.state()), Some(Doubt::WentBack));
+        shut_out(&mut a, &mut b);
+        assert!(b.say("SET key 1").contains("old data"), "the copy would undo this write");
+        b.copy_from(&mut a).unwrap();
+        b.agent.until(|it| doubt(it).is_none());
+        assert_eq!(b.say("SET key 1"), "OK");
+    }
+}
+
+#[test]
+fn a_copy_adds_the_definitions_that_a_region_lacks_and_a_flush_leaves_them() {
+    let (mut a, mut b) = pair();
+    let load = |region: &mut Region, name: &str, version: u32| {
+        let code = format!(
+            "#!lua name={name}\nredis.register_function('{name}', function() return {version} end)"
+        );
+        flat(&region.client.call(&[b"FUNCTION", b"LOAD", code.as_bytes()]).unwrap())
+    };
+    for region in [&mut a, &mut b] {
+        region
+            .agent
+            .order(r#"SETTINGS {"instance":"shop","params":{"enable-search":"yes"},"users":{}}"#);
+    }
+    assert_eq!(
+        [load(&mut a, "app", 1), load(&mut a, "own", 1), load(&mut b, "own", 2)],
+        ["app", "own", "own"]
+    );
+    assert_eq!(a.say("FT.CREATE items SCHEMA a TAG; FT.ALIASADD all items; SET key 1"), "OK OK OK");
+    let definitions = a.call(&Call::Definitions, &[]).unwrap();
+    b.call(&Call::Define, &definitions).unwrap();
+    assert_eq!(b.say("FCALL app 0; FCALL own 0; FT.ALIASLIST items"), "1 2 all");
+    // A deployment that defines everything in each region works as it does without a copy.
+    assert_eq!(load(&mut b, "app", 1), "app");
+    assert!(load(&mut b, "app", 4).contains("already exists"));
+    let create = "FT.CREATE items SCHEMA a TAG";
+    assert_eq!(b.say(&format!("{create}; FT.ALIASADD all items")), "OK OK");
+    assert!(b.say("FT.CREATE items SCHEMA b TAG").contains("already exists"));
+    a.say("FLUSHALL");
+    exchange(&mut a, &mut b);
+    assert_eq!(b.say("DBSIZE; FT._LIST"), "0 items");
 }
 
 #[test]

@@ -53,11 +53,7 @@ impl Differences {
 impl SlotDigests {
     /// Those of a store without keys.
     fn new(store: &Store) -> SlotDigests {
-        let libraries = store.libraries().iter().map(|(name, code)| mix(&[name, code]));
-        let indexes =
-            store.indexes().map(|(db, name, it)| mix(&[&db.to_le_bytes(), name, &it.bytes]));
-        let libraries = libraries.chain(indexes).fold(0, u64::wrapping_add);
-        SlotDigests { libraries, ..SlotDigests::empty() }
+        SlotDigests { libraries: store.definitions_digest(), ..SlotDigests::empty() }
     }
 
     fn empty() -> SlotDigests {
@@ -97,6 +93,11 @@ impl SlotDigests {
     /// Slots that have keys.
     pub fn filled(&self) -> usize {
         self.slots.iter().filter(|digest| **digest != 0).count()
+    }
+
+    /// Whether digests from [`Store::begin_digests_of`] cover the definitions.
+    pub fn covers_definitions(&self) -> bool {
+        self.libraries != 0
     }
 
     pub fn differences(&self, other: &SlotDigests) -> Differences {
@@ -264,6 +265,16 @@ impl SnapshotSink for Adding {
 }
 
 impl Store {
+    /// The digest of the *definitions*: all libraries of functions, search indexes and aliases. 0: there is none.
+    ///
+    /// The digest does not depend on the order of the changes, and logs contain it, so its formula never changes.
+    pub fn definitions_digest(&self) -> u64 {
+        let libraries = self.libraries().iter().map(|(name, code)| mix(&[name, code]));
+        let indexes =
+            self.indexes().map(|(db, name, it)| mix(&[&db.to_le_bytes(), name, &it.bytes]));
+        libraries.chain(indexes).fold(0, u64::wrapping_add)
+    }
+
     /// Begins to take the digests of this very moment, by a walk as that of a snapshot: [`Store::walk`] goes on with it,
     /// and [`Store::abort_snapshot`] gives it up.
     pub fn begin_digests(&mut self) -> Result<Adding, SnapshotRunning> {
@@ -271,9 +282,11 @@ impl Store {
     }
 
     /// As [`begin_digests`](Self::begin_digests), to compare `slots` with their copy in another shard. That shard has its
-    /// own clock and libraries, so libraries do not count, and of a deadline only that it exists.
+    /// own clock, so of a deadline only its existence counts.
     pub fn begin_digests_of(&mut self, slots: &SlotSet) -> Result<Adding, SnapshotRunning> {
-        let digests = SlotDigests::empty();
+        // Never 0, which is what 0.5.0 and older versions send for any definitions.
+        let libraries = self.definitions_digest().max(1);
+        let digests = SlotDigests { libraries, ..SlotDigests::empty() };
         self.begin_sums(digests, slots.clone(), Times::Ignored)
     }
 

@@ -46,7 +46,7 @@ pub(super) fn restore_in_place<'s>(
 ) -> Result<()> {
     let id = backup(&mut region.operator)?;
     let _paused = pause_writers(region, partner)?;
-    region.operator.command(&format!("restore {INSTANCE} --backup {id} --in-place"))?;
+    region.operator.command(&format!("restore {INSTANCE} --backup {id} --in-place --force"))?;
     await_return(region, partner)
 }
 

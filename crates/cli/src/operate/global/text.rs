@@ -186,7 +186,10 @@ pub(super) fn comparisons(found: &[RegionComparison]) -> String {
     for one in found {
         let RegionComparison { region, keys, differing_keys, repaired_keys, .. } = one;
         let mut line = match differing_keys {
-            0 => format!("region {region}: equal, {keys} keys"),
+            0 if one.differing_definitions.is_empty() => {
+                format!("region {region}: equal, {keys} keys")
+            }
+            0 => format!("region {region}: the same {keys} keys, but functions or indexes DIFFER"),
             _ => format!(
                 "region {region}: {differing_keys} of {keys} keys DIFFER, {repaired_keys} repaired"
             ),
@@ -205,6 +208,11 @@ pub(super) fn comparisons(found: &[RegionComparison]) -> String {
                 _ => "the values differ",
             };
             format!("  db {db}, {key}: {how}")
+        }));
+        lines.extend(one.differing_definitions.iter().map(|name| {
+            format!(
+                "  warning: {name} differs, or a region lacks it; define it alike in each region"
+            )
         }));
     }
     lines.join("\n")

@@ -407,7 +407,9 @@ fn a_spoiled_key_is_found_and_repaired_and_a_restored_region_catches_up() {
     say(&a, "DEL removed");
     wait_reply(&a, "GET later", "7");
     let id = backup["id"].as_str().expect("a backup");
-    let said = b.run_line(&format!("restore default --backup {id} --in-place"));
+    let in_place = format!("restore default --backup {id} --in-place");
+    refused(&b, &in_place, &format!("restore default --backup {id} --keys '*'"));
+    let said = b.run_line(&format!("{in_place} --force"));
     assert!(said.contains("do not last"), "{said}");
     wait_reply(&b, "GET later", "7");
     wait_reply(&b, "GET removed", "nil");

@@ -135,6 +135,7 @@ impl Cluster {
             set_aside: 0,
             set_aside_file: None,
             refusal: None,
+            doubt: None,
         }))
     }
 }

@@ -287,6 +287,24 @@ fn only_the_region_with_the_wrong_clock_refuses_writes() {
 }
 
 #[test]
+fn a_region_that_doubts_its_past_is_not_healthy_and_returns_if_it_went_back() {
+    use protocol::global::Doubt;
+    for (doubt, returns) in [(Doubt::Unchecked, false), (Doubt::WentBack, true)] {
+        let mut fleet = Fleet::joined(2);
+        let cluster = &mut fleet.clusters[0];
+        let is_healthy =
+            |it: &Cluster| it.status().health("region-1", HealthConditions::default()).is_healthy;
+        assert!(is_healthy(cluster));
+        cluster.master().global.as_mut().expect("a region").doubt = Some(doubt);
+        assert!(!is_healthy(cluster), "{doubt:?}");
+        let world = &cluster.world;
+        let step = cluster::global::plan::step(&world.desired, &world.observed, world.now).pop();
+        cluster.commit(step);
+        assert_eq!(cluster.global().expect("a region").departure.is_some(), returns);
+    }
+}
+
+#[test]
 fn the_silence_of_another_region_counts_only_against_a_limit_of_the_lag() {
     let mut fleet = Fleet::joined(2);
     let health = |fleet: &Fleet, lag_ms_max| {

@@ -236,12 +236,15 @@ export const promote = ({ name, region }) =>
  */
 function verdict(found) {
   const differing = found.filter((one) => one.differing_keys > 0);
-  if (differing.length === 0) return "The regions are equal.";
+  const definitions = found.flatMap(({ region, differing_definitions = [] }) =>
+    differing_definitions.map((name) => `${region}: ${name}`),
+  );
+  if (differing.length + definitions.length === 0) return "The regions are equal.";
   const lines = differing.map(({ region, differing_keys, repaired_keys, differences }) => {
     const keys = differences.slice(0, KEYS_SHOWN).map((one) => one.key);
     return `${region}: ${format.plural(differing_keys, "key")}, ${repaired_keys} repaired (${keys.join(", ")})`;
   });
-  return ["The regions differ", "look", lines.join("; ")];
+  return ["The regions differ", "look", [...lines, ...definitions].join("; ")];
 }
 
 /** @param {Api.GlobalStatus} global */

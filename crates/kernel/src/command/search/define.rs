@@ -74,16 +74,27 @@ fn set(cx: &mut NodeContext<'_>, name: &[u8], definition: &Definition<'_>) -> Cm
             format!("ERR a database has at most {DEFINITIONS_MAX} indexes and aliases").into(),
         ));
     }
-    cx.command.keys.apply(Effect::IndexSet { name, definition })?;
+    // The same definition again would build the index again.
+    if definitions(cx).get(name).is_none_or(|own| *own.bytes != **definition) {
+        cx.command.keys.apply(Effect::IndexSet { name, definition })?;
+    }
     cx.command.reply.ok();
     Ok(())
+}
+
+/// See [`crate::keyspace::Keyspace::repeats_in_region`].
+fn is_repeated(cx: &NodeContext<'_>, name: &[u8], definition: &Definition<'_>) -> bool {
+    let keys = &cx.command.keys;
+    definition.encode(name).is_ok_and(|bytes| keys.repeats_in_region(Some(keys.db()), name, &bytes))
 }
 
 /// `FT.CREATE index [option ...] SCHEMA field ...`
 pub(super) fn create(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let (name, words) = (args.key(1), args.from(2));
     check_reach(cx)?;
-    if definitions(cx).contains_key(name) {
+    if definitions(cx).contains_key(name)
+        && !is_repeated(cx, name, &Definition::Index(words.clone()))
+    {
         return Err(INDEX_EXISTS.into());
     }
     check_rights(cx, args, &Schema::parse(&words)?, KeyFlag::Access)?;
@@ -215,7 +226,9 @@ fn delete_some(cx: &mut NodeContext<'_>, schema: &Schema, keys: &mut Vec<Key>) -
 pub(super) fn set_alias(cx: &mut NodeContext<'_>, args: &Args<'_>, may_replace: bool) -> CmdResult {
     let (alias, (index, _)) = (args.key(1), open(cx, args, args.key(2))?);
     match definitions(cx).get(alias).map(|old| Definition::alias_target(&old.bytes).is_some()) {
-        Some(true) if may_replace => _ = open(cx, args, alias)?,
+        Some(true) if may_replace || is_repeated(cx, alias, &Definition::Alias(&index)) => {
+            _ = open(cx, args, alias)?
+        }
         Some(true) => return Err(ALIAS_EXISTS.into()),
         Some(false) => {
             return Err(ErrorReply::new("ERR an index has the name of this alias").into());

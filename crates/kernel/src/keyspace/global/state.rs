@@ -34,6 +34,8 @@ pub(crate) struct Global {
     pub(crate) receipts: Vec<Receipt>,
     /// Whether clients may write. It is an order, and in no note.
     pub(crate) mode: Mode,
+    /// The region has gone back in time. That is why `mode` refuses writes.
+    pub(crate) has_old_data: bool,
     /// The other members whose clients do not write, by the same order.
     pub(crate) read_only: Vec<Member>,
     /// The expiry cycle has met due values that wait for another region.
@@ -57,6 +59,7 @@ impl Global {
             former: None,
             receipts: Vec::new(),
             mode: Mode::Writable,
+            has_old_data: false,
             read_only: Vec::new(),
             has_waiting_expiries: false,
             is_memory_short: false,
