@@ -185,10 +185,11 @@ impl Config {
             self.renames.push((old.clone(), new.clone()));
             return Ok(());
         }
-        if name.eq_ignore_ascii_case("loadmodule") {
+        let is_of_module = is_of_built_in_module(directive);
+        if name.eq_ignore_ascii_case("loadmodule") && !is_of_module {
             return Err(DirectiveError::NotAvailable(directive.name.clone()));
         }
-        if is_of_another_version(name) {
+        if is_of_module || is_of_another_version(name) {
             self.without_effect.push(directive.shown(&directive.words.join(" ")));
             return Ok(());
         }
@@ -329,6 +330,18 @@ impl Config {
     fn each(&self) -> impl Iterator<Item = (&'static Parameter, &str)> {
         PARAMETERS.iter().zip(self.values.iter().map(String::as_str))
     }
+}
+
+/// Whether the directive loads a module whose commands are built in, or is a setting that only such a module has.
+fn is_of_built_in_module(directive: &file::Directive) -> bool {
+    let name = directive.name.to_ascii_lowercase();
+    if name == "loadmodule" {
+        let file = directive.words.first().and_then(|path| path.rsplit('/').next());
+        return file
+            .is_some_and(|file| ["redisbloom.so", "redisearch.so", "rejson.so"].contains(&file));
+    }
+    ["bf-", "cf-", "search-"].iter().any(|start| name.starts_with(start))
+        && index_of(name.as_bytes()).is_none()
 }
 
 /// The form of `replicaof` that is kept: empty for none. `None`: it names no port.

@@ -168,6 +168,12 @@ fn directives_of_other_versions_have_no_effect_or_another_name() {
     assert!(set(&mut cache, &[("appendonly", "yes")]).unwrap_err().contains("without persistence"));
     let refused = load("loadmodule /a.so\n").unwrap_err().to_string();
     assert_eq!(refused, "'loadmodule' is not available in this edition");
+    let of_modules = ["loadmodule /m/rejson.so", "bf-error-rate 0.1", "search-default-dialect 2"];
+    let config = load(&(of_modules.join("\n") + "\nsearch-timeout 7\n")).unwrap();
+    assert_eq!(
+        (config.without_effect(), config.get("search-timeout")),
+        (of_modules.to_vec(), Some("7"))
+    );
 }
 
 #[test]
