@@ -18,6 +18,11 @@ const WHOLE_CHANGE_MS: u64 = 3_000;
 const RESERVE_FACTOR: u64 = 4;
 const RESERVE_PART: u64 = 4;
 
+/// A shard that is half full moves this part of `maxmemory` in a round, up to this many bytes, so that a growing group
+/// ends before it fills the shard.
+const URGENT_PART: u64 = 25;
+const URGENT_BYTES_MAX: u64 = 8 << 20;
+
 const NO_RESERVE: &str = "the shard that must take the keys is short of memory";
 const NO_ROOM: &str = "the shard that must take the keys is out of memory or disk space";
 
@@ -62,6 +67,13 @@ impl ExecutionContext<'_> {
         range.start..end
     }
 
+    fn urgent_bytes(&self) -> usize {
+        let (env, maxmemory) = (&self.node.env, self.node.env.limits.maxmemory);
+        let is_half_full = data_bytes(env, &self.node.front, self.keys) > maxmemory / 2;
+        let bytes = if is_half_full { (maxmemory / URGENT_PART).min(URGENT_BYTES_MAX) } else { 0 };
+        bytes as usize
+    }
+
     /// Whether the keys of an automatic group have brought the shard too near to `maxmemory`. No policy may evict for them.
     fn lacks_reserve(&self) -> bool {
         let (env, maxmemory) = (&self.node.env, self.node.env.limits.maxmemory);
@@ -79,7 +91,8 @@ impl ExecutionContext<'_> {
         let routes = sharding.routes();
         match regroup {
             Regroup::Measure(groups) => {
-                let whole = self.keys.measure_regroup(groups, routes.shards.len())?;
+                let whole =
+                    self.keys.measure_regroup(groups, routes.shards.len(), self.urgent_bytes())?;
                 let range = whole.clone().map(|range| self.spare_watches(groups, range));
                 let is_unused = self.node.participant.round.is_some_and(|it| it.is_unused);
                 // A proxy of 0.4.0 reads only the range.

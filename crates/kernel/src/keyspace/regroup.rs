@@ -92,7 +92,7 @@ impl Keyspace {
     /// One round that dissolves key groups, at a master without proxies. The round is a transaction of this shard alone.
     pub(crate) fn dissolve_groups(&mut self) -> Result<(), Failure> {
         let (none, id) = (KeyGroups::default(), Id { issuer: 0, number: 0 });
-        let Some(range) = self.measure_regroup(&none, 1)? else { return Ok(()) };
+        let Some(range) = self.measure_regroup(&none, 1, 0)? else { return Ok(()) };
         let next = self.grouping().with(&range, &none);
         self.begin_command();
         self.begin_recording(Some(id));
@@ -109,10 +109,12 @@ impl Keyspace {
     }
 
     /// The next range of plain slots in which `wanted` is not in force.
+    /// `urgent_bytes`: the least that the round should move if it takes keys out of a group.
     pub(crate) fn measure_regroup(
         &self,
         wanted: &KeyGroups,
         shards: usize,
+        urgent_bytes: usize,
     ) -> Result<Option<Range<usize>>, Failure> {
         let Some(start) = self.grouping().first_difference(wanted) else { return Ok(None) };
         let dbs = Vec::from_iter(
@@ -132,7 +134,9 @@ impl Keyspace {
                 "slot {slot} has more than {SLOT_KEYS_MAX} keys. Delete some of them"
             )));
         }
+        let leaves_group = self.grouping().groups().any(|group| !wanted.contains(group));
         let budget = (ROUND_MOVED_BYTES / shards)
+            .max(if leaves_group { urgent_bytes } else { 0 })
             .max(BYTES_PER_SEARCHED_KEY * self.count_in(&searched))
             .min(DUMP_BYTES_MAX / 4);
         // The search ends with the part that exceeds the budget. But each part would search the slot of a former group again.

@@ -86,7 +86,9 @@ pub(super) fn misfit<'g>(
         }
     };
     let why = |group: &KeyGroup| match group.is_remnant() && !is_new(group) {
-        true => (size_of(group).bytes < REMNANT_BYTES_MIN).then(|| "its keys can move now".into()),
+        // Until the remnant has formed, its size comes from a sample that may miss the large key.
+        true => (facts.grouping.has_formed(group) && size_of(group).bytes < REMNANT_BYTES_MIN)
+            .then(|| "its keys can move now".into()),
         false => excess(group),
     };
     suspects.filter_map(|it| Some((it, why(it)?))).max_by_key(|(it, _)| size_of(it).bytes)

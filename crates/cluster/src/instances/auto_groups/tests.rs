@@ -153,6 +153,10 @@ fn a_group_ends_without_its_large_keys() {
             bench.run(1, QUEUE, 0);
         }
         bench.facts.regroup_error = None;
+        let (remnant, size) = (bench.facts.found.clone(), std::mem::take(&mut bench.size));
+        bench.facts.grouping = formed.with(&(0..99), &remnant);
+        assert_eq!(bench.run(99, QUEUE, 0), remnant.to_string(), "a sample has missed the keys");
+        (bench.facts.grouping, bench.size) = (remnant.into(), size);
         bench.run(999, QUEUE, 100);
         bench.run(999, QUEUE, 0);
         let stays = |key: &str| !formed.moves(key.as_bytes(), &bench.facts.grouping);
