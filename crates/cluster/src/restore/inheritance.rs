@@ -70,7 +70,7 @@ fn known_policy(desired: &State, then: &Description) -> Option<BackupPolicy> {
 }
 
 /// The list of then. An instance that was open then does not open its copy: the list of now counts.
-/// If neither list is known, the copy is closed.
+/// If the instance had a list, and neither list is known, the copy is closed.
 fn access(
     desired: &State,
     (then, is_own): (&Description, bool),
@@ -84,8 +84,17 @@ fn access(
     };
     let has_list = now.flatten().is_some_and(|now| !now.is_open());
     let Some(rules) = &then.access else {
-        // Only 0.2.0 wrote no ID. Later versions left a list out only for its length, so their instance was not open.
-        if is_own && (has_list || now.is_some() && then.id.is_none()) {
+        // Only 0.2.0 wrote no ID, and no list even for an open instance. Its restores must go on serving.
+        if then.id.is_none() {
+            warnings.extend(now.is_none().then(|| {
+                format!(
+                    "the archive does not say who may connect. If {name} had a list of networks, give it again: `pollux access allow {new} NETWORK`"
+                )
+            }));
+            return None;
+        }
+        // Later versions left a list out only for its length, so their instance was not open.
+        if is_own && has_list {
             return None;
         }
         warnings.push(format!(

@@ -323,6 +323,9 @@ fn a_restored_instance_gets_its_whole_allow_list_or_is_closed() {
         assert_eq!(list, Some(vec!["0.0.0.0/32".parse().expect("a network")]));
         assert!(warning.contains("refuses all clients"), "{warning}");
     }
+    let of_0_2 = api::Description { id: None, access: None, name: "lost".into(), ..then.clone() };
+    let found = cluster::restore::inheritance(&state, &of_0_2, ("", false), "new");
+    assert!(found.access.is_none() && found.warnings.concat().contains("who may connect"));
 }
 
 #[test]
