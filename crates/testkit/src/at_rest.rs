@@ -2,6 +2,7 @@
 //!
 //! Equal data does not show this. A shard that waits for a member which is gone has the right data, and never frees a key.
 
+use std::collections::BTreeMap;
 use std::io::{self, Error};
 use std::path::PathBuf;
 use std::process::Output;
@@ -61,7 +62,13 @@ pub fn check(cluster: &impl Cluster, name: &str) -> io::Result<()> {
         }
         let in_data =
             [expired_keys(&instance)?, locks(&instance)?, in_regions(&instance["global"])].concat();
-        Ok([in_data, unfinished(cluster, &instance)?, temporary_files(cluster)].concat())
+        Ok([
+            in_data,
+            unequal_definitions(&instance)?,
+            unfinished(cluster, &instance)?,
+            temporary_files(cluster),
+        ]
+        .concat())
     };
     let waited = within(DEADLINE, POLL, "rest", || {
         left = look().unwrap_or_else(|error| vec![error.to_string()]);
@@ -185,6 +192,19 @@ fn locks(instance: &Value) -> io::Result<Vec<String>> {
         }
     }
     Ok(left)
+}
+
+/// All nodes with a port for clients must have the same functions, indexes and aliases.
+fn unequal_definitions(instance: &Value) -> io::Result<Vec<String>> {
+    let nodes = list(&instance["shards"]).iter().flat_map(|shard| list(&shard["nodes"]));
+    let mut digests = BTreeMap::<String, Vec<&str>>::new();
+    for node in nodes.filter(|node| node["readable"].is_string()) {
+        let mut client = Client::connect(text(&node["readable"]))?;
+        let digest = client.info_field("pollux", "pollux_definitions_digest")?;
+        digests.entry(digest).or_default().push(text(&node["id"]));
+    }
+    let unequal = (digests.len() > 1).then(|| format!("the definitions differ: {digests:?}"));
+    Ok(Vec::from_iter(unequal))
 }
 
 fn in_regions(global: &Value) -> Vec<String> {

@@ -75,11 +75,17 @@ fn remove(client: &mut Client, name: &str) -> io::Result<()> {
     confirm(call(client, &format!("FT.DROPINDEX {name} DD"))?)
 }
 
+/// Removes the indexes that failed batches have left in some shards.
+pub(super) fn remove_all(client: &mut Client) -> io::Result<()> {
+    confirm(call(client, &format!("SELECT {DATABASE}"))?)?;
+    words(call(client, "FT._LIST")?)?.iter().try_for_each(|name| remove(client, name))
+}
+
 fn create(name: &str) -> String {
     format!("FT.CREATE {name} PREFIX 1 {name}: SCHEMA n NUMERIC")
 }
 
-fn confirm(reply: Response) -> io::Result<()> {
+pub(super) fn confirm(reply: Response) -> io::Result<()> {
     match reply {
         Response::Simple(_) => Ok(()),
         other => Err(io::Error::other(format!("{other:?}"))),

@@ -5,6 +5,7 @@
 //!   readers     hot keys, from the caches of proxies                   no read is stale
 //!   searcher    changes documents, and queries their index             each query equals a plain scan
 //!   batches     aggregates many documents, and deletes them with DD    the sum is exact, and no document stays
+//!   definer     changes functions, indexes and aliases                 each shard has each acknowledged change
 //!   operator    scale, edition, drain, failover, backup, restore ...   one after the other
 //!   faults      kill, stop, cut, slow line, slow disk, clock ...       one after the other, at the same time
 //!   afterwards  health becomes "well" by itself; every listed backup is restored and compared; nothing is left over
@@ -15,6 +16,7 @@
 mod auto_groups;
 mod batches;
 mod config_servers;
+mod definitions;
 mod faults;
 mod hosts;
 mod hot_keys;
@@ -38,8 +40,9 @@ use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use definitions::Definitions;
 use hot_keys::HotKeys;
-use ledger::{Ledger, Time};
+use ledger::{Ledger, Time, Window};
 use operations::{OPERATIONS, Operation};
 use operator::{Counts, Operator};
 use serde_json::Value;
@@ -109,6 +112,8 @@ struct Storm {
     /// The nodes' own addresses for clients, as the operator saw them last.
     nodes: Mutex<Vec<String>>,
     ledger: Mutex<Ledger>,
+    /// The operations that may lose acknowledged writes.
+    losses: Mutex<Vec<Window>>,
     /// Writers share this lock from a request to its reply. The operator takes it to pause them.
     writing: RwLock<()>,
     /// No new fault begins.
@@ -128,6 +133,7 @@ impl Storm {
             clients,
             nodes: Mutex::default(),
             ledger: Mutex::default(),
+            losses: Mutex::default(),
             writing: RwLock::default(),
             is_calm: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
@@ -273,7 +279,7 @@ fn play(
         storm.fail(format!("{error:#}"));
         return (operator.counts, 0);
     }
-    let hot_keys = &HotKeys::default();
+    let (hot_keys, definitions) = (&HotKeys::default(), Definitions::default());
     let faults = thread::scope(|scope| {
         let _ending = Ending(storm);
         for _ in 0..options.busy {
@@ -295,6 +301,7 @@ fn play(
         }
         scope.spawn(|| documents.search(storm, options.seed));
         scope.spawn(|| batches::run(storm, options.seed));
+        scope.spawn(|| definitions.run(storm, options.seed));
         let time = Duration::from_secs(60 * options.minutes);
         if let Err(error) = operations::run(&mut operator, chosen, time) {
             storm.fail(format!("{error:#}"));
@@ -304,7 +311,7 @@ fn play(
     });
     hot_keys.conclude(storm);
     if !storm.has_failed()
-        && let Err(error) = afterwards(&mut operator)
+        && let Err(error) = afterwards(&mut operator, &definitions)
     {
         storm.fail(format!("after the storm: {error:#}"));
     }
@@ -351,10 +358,11 @@ fn create(operator: &mut Operator<'_>) -> Result<()> {
 }
 
 /// Nobody helps: health becomes "well" by itself, replicas equal their masters, and every backup holds its moment.
-fn afterwards(operator: &mut Operator<'_>) -> Result<()> {
+fn afterwards(operator: &mut Operator<'_>, definitions: &Definitions) -> Result<()> {
     operator.insist(Operator::delete_others)?;
     operator.command("health")?;
     operator.compare()?;
+    operator.insist(|operator| definitions.conclude(operator.storm))?;
     operator.command(&format!("instance verify {INSTANCE}"))?;
     operations::restore_all(operator)?;
     operator.check_at_rest()

@@ -261,7 +261,10 @@ fn lose_zone(operator: &mut Operator<'_>) -> Result<()> {
         3 => format!("zone failover {}", NAMES[standby]),
         _ => other_shards(operator)?,
     };
+    let storm = operator.storm;
+    locked(&storm.losses).push(Window { from: storm.now(), until: Duration::MAX });
     lost_zone::run(operator, [home, standby], &line)?;
+    locked(&storm.losses).last_mut().expect("added above").until = storm.now();
     operator.insist(Operator::delete_others)?;
     fail_back(operator)
 }
