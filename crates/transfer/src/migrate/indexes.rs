@@ -188,14 +188,15 @@ pub(super) fn list(side: &mut Side, filter: &KeyFilter) -> Result<Listing, Strin
     master.map_or(Ok(Listing::default()), |master| of_master(master, dbs, filter))
 }
 
-/// The indexes of database 0 and of `dbs`.
+/// The indexes of database 0 and of `dbs`, which have keys. In Pollux, a database without keys may have indexes, too.
 pub(super) fn of_master(
     master: &mut Master,
     mut dbs: BTreeSet<u16>,
     filter: &KeyFilter,
 ) -> Result<Listing, String> {
     let mut all = Listing::default();
-    dbs.insert(0);
+    let is_pollux = master.info.field("pollux_version").is_some();
+    dbs.extend(0..if is_pollux { base::limits::DATABASES_MAX } else { 1 });
     for db in dbs.into_iter().filter(|db| filter.has_db(*db)) {
         match master.select(db) {
             Ok(true) => {}
@@ -214,7 +215,7 @@ pub(super) fn of_master(
             _ => break,
         };
         // Redis lists the indexes of database 0 in every database.
-        if db != 0 && master.info.field("pollux_version").is_none() {
+        if db != 0 && !is_pollux {
             break;
         }
         for name in names.iter().filter_map(Response::as_bytes).take(search::DEFINITIONS_MAX) {

@@ -129,7 +129,7 @@ fn indexes_arrive(site: &Site) -> Option<()> {
     let it = Import { old: server.address().to_owned(), ..Import::prepare(site)? };
     send(
         &it.old,
-        "FT.CREATE i SCHEMA t TAG; FT.ALIASADD name i; SELECT 1; FT.CREATE j SCHEMA t TAG; SET k 1",
+        "FT.CREATE i SCHEMA t TAG; FT.ALIASADD name i; SELECT 1; FT.CREATE j SCHEMA t TAG",
     );
     site.run_line(&it.create("", SINGLE));
     send(&it.old, "FT.ALTER i SCHEMA ADD u TAG; HSET h u x");
