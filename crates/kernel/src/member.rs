@@ -95,7 +95,7 @@ impl NodeConf {
         let credentials = optional::<PathBuf>(&own, "pollux-identity")?
             .map(|file| Credentials::open(&file).map_err(ConfError::Identity))
             .transpose()?;
-        let mut config = Config::of(protocol::parameters::Values::former());
+        let mut config = Config::of_member();
         config.load(&parameters)?;
         Ok(NodeConf {
             identity: Identity { owner, secret, credentials },

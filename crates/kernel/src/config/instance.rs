@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn a_running_node_takes_all_parameters_of_its_instance() {
-        let mut held = Config::of(Values::former());
+        let mut held = Config::of_member();
         held.set(&[(b"maxmemory", b"1gb"), (b"hz", b"50"), (b"port", b"7")], true).unwrap();
         let told =
             params(&[("MaxMemory", "2gb"), ("databases", "4"), ("nope", "1"), ("timeout", "x")]);

@@ -67,7 +67,12 @@ impl Default for Config {
 }
 
 impl Config {
-    pub(crate) fn of(values: Values) -> Config {
+    /// The configuration of a node before the parameters of its instance are loaded.
+    pub fn of_member() -> Config {
+        Config::of(Values::former())
+    }
+
+    fn of(values: Values) -> Config {
         let settings = Settings::read(&values);
         Config {
             values,

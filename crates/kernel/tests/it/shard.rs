@@ -54,7 +54,7 @@ pub(crate) fn conf(node: u32, parameters: &[(&str, &str)]) -> NodeConf {
         node: NodeId(node),
         incarnation: Incarnation(1),
     };
-    let mut config = Config::default();
+    let mut config = Config::of_member();
     let lines: Vec<Directive> = parameters
         .iter()
         .map(|(name, value)| Directive {

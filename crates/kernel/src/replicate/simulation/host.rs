@@ -98,7 +98,7 @@ pub(super) fn address(number: u32) -> SocketAddr {
 }
 
 fn config(dir: &Path) -> Config {
-    let mut config = Config::default();
+    let mut config = Config::of_member();
     let dir = dir.to_str().expect("it is made of numbers");
     // Each start looks at all buffers in this directory, so the buffers of other tests must not be there.
     let lines = [("appendfsync", "no"), ("dir", dir), ("log-buffer-dir", dir)];
