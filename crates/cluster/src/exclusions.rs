@@ -67,7 +67,7 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (Loading, Refuses, Migration, "the data is not complete yet"),
     (ReplicaReads, Disables, Cache, "only masters tell proxies when a cached value changes"),
     (Regions, Works, Transactions, "atomic in their own region. Other regions merge the committed writes shard by shard"),
-    (Regions, Works, RestoreInPlace, "the region then copies the shared keys from the others again. `restore --keys` takes all regions back"),
+    (Regions, Works, RestoreInPlace, "the region then copies the shared keys from the others again, so it needs `--force` if all keys are shared. `restore --keys` takes all regions back"),
     (Regions, Works, Cache, "another region may show a write before the caches drop the old value"),
     (ReplicaReads, Works, Transactions, "transactions and scripts run at the masters"),
     (Scaling, Works, Migration, "the copy goes on. A cutover is refused until the scaling has ended"),

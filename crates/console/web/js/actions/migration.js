@@ -206,7 +206,10 @@ function switched({ writes_to, warnings, comparison: { differing, set_aside } })
 const switchRequest = ({ timeout, force }) => ({ timeout_ms: Number(timeout) * 1000, force: force === true });
 
 /** @param {import("../parts/form.js").Values} values */
-const writersOf = ({ writers }) => ({ writers_stopped: writers === "stopped", stop_all_writers: writers !== "stopped" });
+const writersOf = ({ writers }) => ({
+  writers_stopped: writers === "stopped",
+  stop_all_writers: writers !== "stopped",
+});
 
 /**
  * Shows what a step would stop.

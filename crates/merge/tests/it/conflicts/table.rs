@@ -275,7 +275,8 @@ The writes to one slot become visible there together.
 Each write follows its own rule, so one may win and another lose.
 WATCH sees a write of another region only after it has arrived.
 
-Libraries of functions, loaded scripts and published messages stay in their region: load them in each.
+Loaded scripts and published messages stay in their region.
+So do changes of [functions and indexes](regions.md#functions-and-indexes) after a join: make them in each region.
 ",
         &[
             ["", "SET x a; SET y a", "SET y b", "x = a; y = b"],
