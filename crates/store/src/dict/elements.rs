@@ -13,6 +13,7 @@ pub enum Elements<'a> {
 
 impl<'a> Elements<'a> {
     /// `None`: the collection is small and in one piece, or its elements have no names.
+    #[inline]
     pub fn of(value: Value<'a>) -> Option<Elements<'a>> {
         match value {
             Value::Hash(hash) => hash.table().map(Elements::Hash),
@@ -23,6 +24,7 @@ impl<'a> Elements<'a> {
     }
 
     /// Stage one of a prefetch: the bucket of the element whose name has this hash.
+    #[inline]
     pub fn prefetch(self, hash: u64) {
         match self {
             Elements::Hash(table) => table.prefetch(hash),
@@ -32,6 +34,7 @@ impl<'a> Elements<'a> {
     }
 
     /// Stage two, once the bucket has come: the element.
+    #[inline]
     pub fn prefetch_item(self, hash: u64) {
         match self {
             Elements::Hash(table) => table.prefetch_items(hash),

@@ -94,6 +94,7 @@ impl Fields {
     }
 
     /// The table of the other form.
+    #[inline]
     pub(super) fn table(&self) -> Option<&Table<Pair>> {
         match &self.form {
             Form::Listpack(_) => None,

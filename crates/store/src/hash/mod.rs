@@ -125,6 +125,7 @@ impl Hash {
     }
 
     /// The table of the other form.
+    #[inline]
     pub(crate) fn table(&self) -> Option<&Table<Pair>> {
         self.fields().table()
     }
