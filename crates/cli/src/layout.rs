@@ -11,7 +11,7 @@
 //!   <dir>/transfer/        results of jobs with backups, until they are told
 //!   <dir>/trust/           by whom the processes know each other (authority.rs)
 //!   <dir>/regions/<name>/  with --regions: the further regions, each a directory like this one
-//!   <dir>/log/, <dir>/run/ logs and process records of config servers and agent
+//!   <dir>/log/, <dir>/run/ logs and process records of config servers and agent; the unit of systemd (unit.rs)
 //! ```
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
@@ -334,7 +334,7 @@ pub(crate) fn dir_option(dir: &Path) -> String {
 }
 
 /// The text as one word of a shell.
-fn shell_word(text: &str) -> String {
+pub(crate) fn shell_word(text: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "/._-+:,@%=".contains(c);
     match text.chars().all(is_plain) {
         true => text.to_owned(),

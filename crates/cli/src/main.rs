@@ -19,16 +19,19 @@ mod node;
 mod operate;
 mod out;
 mod own_log;
+mod ownership;
 mod ports;
 mod roles;
 mod secrets;
 mod server;
 mod shape;
 mod terminal;
+mod unit;
 mod up;
 
 use std::ffi::OsString;
 use std::io;
+use std::path::Path;
 use std::process::ExitCode;
 
 use allocator as _;
@@ -84,7 +87,27 @@ fn do_as_told(arguments: &[OsString]) -> Result<()> {
     }
 }
 
+/// The directory that the command writes into. `pollux server` finds its directory in its configuration.
+fn written_directory(command: &Command) -> Option<&Path> {
+    Some(match command {
+        Command::Up(args) => &args.dir,
+        Command::Host(args::HostCommand::Run(args)) => &args.dir,
+        Command::Agent(args) if !args.detach.detach => &args.dir,
+        Command::Config(args) if !args.detach.detach => match &args.command {
+            None => &args.dir,
+            Some(args::Servers::Restore(args)) => &args.dir,
+            Some(_) => return None,
+        },
+        Command::Instance(args::Instance::Set(args)) if args.port.is_some() => &args.at.dir,
+        Command::Log(args::Log::Prune(args)) => &args.dir,
+        _ => return None,
+    })
+}
+
 fn run(command: Command) -> Result<()> {
+    if let Some(dir) = written_directory(&command) {
+        ownership::enter(dir)?;
+    }
     match command {
         Command::Up(args) => {
             log_to_stderr("warn");

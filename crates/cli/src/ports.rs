@@ -7,16 +7,34 @@ use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// Below it are the ports of well-known services.
 const LASTING_FIRST: u16 = 20_000;
 const LASTING_TRIES: usize = 1000;
+/// How long a start waits for the socket of a process that has been killed.
+const RELEASE_WAIT: Duration = Duration::from_secs(5);
+const RELEASE_POLL: Duration = Duration::from_millis(20);
 
 /// A process that listens.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Holder {
     pub(crate) pid: u32,
     pub(crate) name: String,
+}
+
+impl Holder {
+    /// The command line, with a zero byte after each word. It is empty while the process exits.
+    pub(crate) fn arguments(&self) -> Vec<u8> {
+        fs::read(format!("/proc/{}/cmdline", self.pid)).unwrap_or_default()
+    }
+}
+
+/// A socket that listens.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Listener {
+    user: u32,
+    inode: u64,
 }
 
 impl std::fmt::Display for Holder {
@@ -34,14 +52,35 @@ pub(crate) enum Port {
     Impossible(io::Error),
 }
 
-/// Tries it.
+/// Tries to bind the address, after [`await_release`] if the address is taken.
 pub(crate) fn probe(address: SocketAddr) -> Port {
-    match TcpListener::bind(address) {
+    let bound = TcpListener::bind(address).or_else(|error| match error.kind() {
+        io::ErrorKind::AddrInUse => {
+            await_release(address.port());
+            TcpListener::bind(address)
+        }
+        _ => Err(error),
+    });
+    match bound {
         Ok(_) => Port::Free,
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-            Port::Taken(holder(address.port()))
+            Port::Taken(holder(&listeners(address.port())))
         }
         Err(error) => Port::Impossible(error),
+    }
+}
+
+/// Waits a moment while a socket of this user listens on `port`, and no living process has that socket.
+/// Linux frees the memory of a killed process before its sockets, and closes the sockets of an io_uring later still.
+pub(crate) fn await_release(port: u16) {
+    let (deadline, user) = (Instant::now() + RELEASE_WAIT, rustix::process::geteuid().as_raw());
+    let is_closing = || {
+        let mut own = listeners(port);
+        own.retain(|socket| socket.user == user);
+        !own.is_empty() && holder(&own).is_none_or(|holder| holder.arguments().is_empty())
+    };
+    while is_closing() && Instant::now() < deadline {
+        std::thread::sleep(RELEASE_POLL);
     }
 }
 
@@ -63,16 +102,21 @@ pub(crate) fn bind_lasting(ip: IpAddr) -> io::Result<TcpListener> {
     TcpListener::bind((ip, 0))
 }
 
-/// The process that listens on `port`, whatever the address.
-fn holder(port: u16) -> Option<Holder> {
-    let inodes: Vec<u64> = ["/proc/net/tcp", "/proc/net/tcp6"]
+/// The sockets that listen on `port`, whatever the address.
+fn listeners(port: u16) -> Vec<Listener> {
+    ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
         .filter_map(|path| fs::read_to_string(path).ok())
-        .flat_map(|table| listening_inodes(&table, port))
-        .collect();
-    if inodes.is_empty() {
+        .flat_map(|table| listeners_in(&table, port))
+        .collect()
+}
+
+/// A process that has one of the sockets.
+fn holder(sockets: &[Listener]) -> Option<Holder> {
+    if sockets.is_empty() {
         return None;
     }
+    let inodes: Vec<u64> = sockets.iter().map(|socket| socket.inode).collect();
     let processes = fs::read_dir("/proc").ok()?.filter_map(Result::ok);
     for process in processes {
         let Some(pid) = process.file_name().to_str().and_then(|name| name.parse::<u32>().ok())
@@ -100,16 +144,17 @@ fn has_socket(process: &Path, inodes: &[u64]) -> bool {
     })
 }
 
-/// Inodes of sockets in state LISTEN (`0A`) on `port`, from the text of `/proc/net/tcp`:
+/// The sockets in state LISTEN (`0A`) on `port`, from the text of `/proc/net/tcp`:
 /// `sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode ...`.
-fn listening_inodes(table: &str, port: u16) -> Vec<u64> {
+fn listeners_in(table: &str, port: u16) -> Vec<Listener> {
     let row = |line: &str| {
         let mut fields = line.split_ascii_whitespace();
         let (_, local_port) = fields.nth(1)?.rsplit_once(':')?;
         let state = fields.nth(1)?;
-        let inode = fields.nth(5)?.parse().ok()?;
+        let user = fields.nth(3)?.parse().ok()?;
+        let inode = fields.nth(1)?.parse().ok()?;
         let matches = u16::from_str_radix(local_port, 16) == Ok(port) && state == "0A";
-        matches.then_some(inode)
+        matches.then_some(Listener { user, inode })
     };
     table.lines().skip(1).filter_map(row).collect()
 }
@@ -147,12 +192,12 @@ mod tests {
     fn the_table_of_sockets_is_read_leniently() {
         let table = "\
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
-   0: 0100007F:18EB 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 111 1 x
+   0: 0100007F:18EB 00000000:0000 0A 00000000:00000000 00:00000000 00000000   999        0 111 1 x
    1: 0100007F:18EB 0100007F:9999 01 00000000:00000000 00:00000000 00000000     0        0 222 1 x
 garbage
 ";
-        assert_eq!(listening_inodes(table, 6379), [111]);
-        assert_eq!(listening_inodes(table, 6380), [0; 0]);
-        assert_eq!(listening_inodes("", 1), [0; 0]);
+        assert_eq!(listeners_in(table, 6379), [Listener { user: 999, inode: 111 }]);
+        assert_eq!(listeners_in(table, 6380), []);
+        assert_eq!(listeners_in("", 1), []);
     }
 }

@@ -204,7 +204,7 @@ fn has(words: &[OsString], option: &str) -> bool {
 
 fn add_from_environment(words: &mut Vec<OsString>) {
     let options: &[&str] = match words.get(1).and_then(|word| word.to_str()) {
-        // `up` itself asks for POLLUX_REQUIREPASS: it counts at the first start only.
+        // `up` reads POLLUX_REQUIREPASS itself.
         Some("up") => &["sentinel-password"],
         Some("agent" | "config") if has(words, "--join") => &["token"],
         _ => &[],

@@ -55,7 +55,7 @@ use crate::users::aclfile::{UsersError, load_at_start};
 use crate::{departure, journal};
 
 /// Where the log lies in the directory `dir`.
-const LOG_DIRECTORY: &str = "binlog";
+pub const LOG_DIRECTORY: &str = "binlog";
 /// Owner of a log that belongs to no cluster; it never matches that of a cluster's node.
 const OWNER: Owner = Owner {
     cluster: ClusterId(0),

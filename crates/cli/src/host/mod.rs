@@ -55,6 +55,7 @@ pub(crate) async fn run(args: args::RunHost) -> Result<()> {
         Trouble::usage(format!("--secret-file: {error}"), remedy)
     })?);
     let address = SocketAddr::new(args.listen, HOST_PORT);
+    crate::ports::await_release(HOST_PORT);
     let listener =
         TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
     let mut host = Host::open(args, Arc::clone(&secret))?;

@@ -8,9 +8,10 @@ use agent::directory::DirectoryLock;
 use anyhow::{Result, bail};
 use api::client::{Client, ClientError, LEADER_WAIT};
 
+use crate::layout::{Found, Layout};
 use crate::membership::Membership;
 use crate::out::Trouble;
-use crate::{authority, layout};
+use crate::{authority, layout, unit};
 
 /// How long `status` and `health` wait for a leader: long enough for an election, and short enough for a user who wants
 /// to know what is wrong.
@@ -57,6 +58,15 @@ fn await_membership(dir: &Path) -> Result<Option<Membership>> {
     }
 }
 
+/// Waits while the first start of `pollux up` in `dir` has not created its instance yet.
+pub(super) fn await_first_instance(dir: &Path) {
+    let begun = Instant::now();
+    let is_pending = || matches!(Layout::find(dir), Ok(Found::Ours(it)) if !it.instance_created);
+    while is_pending() && is_starting(dir) && begun.elapsed() < LEADER_WAIT {
+        std::thread::sleep(POLL);
+    }
+}
+
 /// Whether `pollux up`, `pollux host run` or `pollux agent` runs in `dir`.
 fn is_starting(dir: &Path) -> bool {
     let locks = [(dir, layout::UP_LOCK), (dir, "host"), (&layout::agent_dir(dir), "agent")];
@@ -86,14 +96,15 @@ pub(super) fn unreachable(dir: &Path, error: ClientError) -> anyhow::Error {
             "nothing was changed; most of them must be alive: see `pollux config list`, and `pollux status` for the ways out",
         )
         .into(),
-        ClientError::Unreachable { .. } | ClientError::Stranger { .. } => Trouble::new(
-            error.to_string(),
-            format!(
-                "is it running? start it with `pollux up{}`",
-                layout::dir_option(&absolute(dir))
-            ),
-        )
-        .into(),
+        ClientError::Unreachable { .. } | ClientError::Stranger { .. } => {
+            let remedy = match Layout::find(dir) {
+                Ok(Found::Ours(_)) => {
+                    format!("is it running? start it with `{}`", unit::start_up(&absolute(dir)))
+                }
+                Ok(_) | Err(_) => "are they running? start them on their hosts".to_owned(),
+            };
+            Trouble::new(error.to_string(), remedy).into()
+        }
         ClientError::Unknown { .. } => {
             Trouble::new(error.to_string(), "see `pollux status` before you ask again").into()
         }

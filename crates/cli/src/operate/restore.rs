@@ -16,7 +16,7 @@ use crate::config_server::{self, ConfigServer};
 use crate::layout::{self, Found, Layout};
 use crate::membership::{self, CONFIG_PORT, Membership};
 use crate::out::{Trouble, say, utc};
-use crate::{args, named_file, roles};
+use crate::{args, named_file, roles, unit};
 
 /// A config server that lives answers within this.
 const LIFE_SIGN: Duration = Duration::from_secs(2);
@@ -66,19 +66,19 @@ pub(super) async fn restore(args: &args::Restore) -> Result<()> {
             control::backup::restore(&options, backup, from.clone()).await?;
             // Last: what names it is what makes the directory one of a config server.
             joined.save(dir)?;
-            return told(dir, &options, &from, "config");
+            return told(dir, &options, &from, &unit::start_config(&absolute(dir)));
         }
     };
     control::backup::restore(&options, backup, from.clone()).await?;
-    told(dir, &options, &from, "up")
+    told(dir, &options, &from, &unit::start_up(&absolute(dir)))
 }
 
-fn told(dir: &Path, options: &control::Options, from: &str, command: &str) -> Result<()> {
+fn told(dir: &Path, options: &control::Options, from: &str, start: &str) -> Result<()> {
     let (server, address) = (options.server_id, options.listen);
     let option = layout::dir_option(&absolute(dir));
     say(format_args!(
         "config server {server} has {from}\n\
-         start it with `pollux {command}{option}`; then\n\
+         start it with `{start}`; then\n\
          - hosts of the cluster find it by themselves; one that does not is told by a start of its agent:\n    \
            pollux agent --join {address} --token TOKEN    (`pollux host invite{option}` makes the token)\n\
          - `pollux status{option}` tells what it waits for, if it does not know a master yet\n\
@@ -128,7 +128,7 @@ fn in_place(dir: &Path, layout: &Layout, backup: &Backup) -> Result<control::Opt
         if old.exists() {
             bail!(Trouble::new(
                 format!("{} is still there, and may hold a newer state", old.display()),
-                "try `pollux up` first; if that is of no use, move it away",
+                format!("try `{}` first; if that is of no use, move it away", unit::start_up(dir)),
             ));
         }
     }

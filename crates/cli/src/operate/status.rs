@@ -8,13 +8,14 @@ use api::{
 };
 use cluster::status::health::{Finding, findings, keep_instances};
 
-use super::connection::{DIAGNOSIS_WAIT, connect};
+use super::connection::{DIAGNOSIS_WAIT, await_first_instance, connect};
 use super::{alarm, backup, health, set, sharded};
 use crate::args;
 use crate::out::{align_right, or_dash, say, say_json, table, trimmed};
 
 pub(crate) async fn status(args: &args::Status) -> Result<()> {
     let client = connect(&args.at.dir)?.patient(DIAGNOSIS_WAIT);
+    await_first_instance(&args.at.dir);
     let mut status = match client.status().await {
         Ok(status) => status,
         Err(error) => return Err(health::why_unknown(&client, &args.at.dir, error).await),

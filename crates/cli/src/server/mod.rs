@@ -29,6 +29,7 @@ use tracing::{error, info, warn};
 
 use crate::out::{self, Trouble};
 use crate::secrets::is_about_secret;
+use crate::{ownership, ports};
 
 /// Names under which this program behaves as `pollux server`, for scripts that start redis-server.
 const NAMES: [&str; 2] = ["redis-server", "valkey-server"];
@@ -84,8 +85,14 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
         }
         None => {}
     }
-    owner::end_with_owner().context("the end of another process cannot be waited for")?;
     let config = configure(words)?;
+    let dir = Path::new(config.get("dir").filter(|dir| !dir.is_empty()).unwrap_or("."));
+    // The working directory is often the home of a user, and no directory of a service.
+    let log = dir.join(kernel::alone::LOG_DIRECTORY);
+    ownership::enter(if dir.is_absolute() && !log.exists() { dir } else { &log })?;
+    // A change of the user would cancel the request.
+    owner::end_with_owner().context("the end of another process cannot be waited for")?;
+    ports::await_release(config.settings().port);
     let sink = sink(&config);
     sink.check().map_err(|error| {
         let path = config.get("logfile").unwrap_or_default();

@@ -1,6 +1,7 @@
 //! What `up` makes sure of before it starts anything; every refusal says what to do.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 
@@ -14,7 +15,7 @@ use crate::membership::{CONFIG_PORT, host_name};
 use crate::out::Trouble;
 use crate::ports::{self, Holder, Port};
 use crate::shape::Shape;
-use crate::{address, args, authority};
+use crate::{address, args, authority, unit};
 
 const PORT_DEFAULT: u16 = 6379;
 
@@ -134,16 +135,23 @@ fn find(dir: &Path) -> Result<Found> {
 
 fn locked(dir: &Path, error: LockError) -> Trouble {
     match error {
-        LockError::Held { holder, .. } => Trouble::new(
-            format!("another `pollux up` (process {holder}) runs on {}", dir.display()),
-            format!(
-                "see it with `pollux status{}`, stop it with `kill {holder}`, or name another --dir",
-                layout::dir_option(dir)
-            ),
-        ),
+        LockError::Held { holder, .. } => {
+            let status = format!("pollux status{}", layout::dir_option(dir));
+            let stop = match unit::recorded(dir) {
+                Some(unit) => format!("`{}` or `kill {holder}`", unit.command("stop")),
+                None => format!("`kill {holder}`"),
+            };
+            Trouble::new(
+                format!("another `pollux up` (process {holder}) runs on {}", dir.display()),
+                format!("see it with `{status}`, stop it with {stop}, or name another --dir"),
+            )
+        }
         LockError::Io { path, source } => Trouble::new(
             format!("cannot write {}: {source}", path.display()),
-            "name a directory that you may write to with --dir",
+            match source.kind() {
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free some space",
+                _ => "name a directory that you may write to with --dir",
+            },
         ),
     }
 }
@@ -209,13 +217,6 @@ pub(super) fn ignored(layout: &Layout, args: &args::Up) -> Vec<String> {
             Some(true) => same.push(option),
             Some(false) => lines.push(format!("{option} is ignored: {fact}")),
         }
-    }
-    // What the instance has now may be something else by good right, and only the config servers know it.
-    let said = [("--requirepass", args.requirepass.is_some()), ("--set", !args.params.is_empty())];
-    for (option, _) in said.into_iter().filter(|(_, is_said)| *is_said && layout.instance_created) {
-        lines.push(format!(
-            "{option} was for the first start; `pollux instance set {INSTANCE}` changes the instance"
-        ));
     }
     if !same.is_empty() {
         lines.push(format!("as at the first start: {}", same.join(" ")));
@@ -398,8 +399,9 @@ fn is_local(ip: IpAddr) -> bool {
 /// Whether a process was started by an earlier `up` on `dir`: its command line names a path in there.
 fn is_survivor(holder: &Holder, dir: &Path) -> bool {
     use std::os::unix::ffi::OsStrExt;
-    let Ok(line) = std::fs::read(format!("/proc/{}/cmdline", holder.pid)) else { return false };
-    line.split(|&byte| byte == 0)
+    holder
+        .arguments()
+        .split(|&byte| byte == 0)
         .any(|arg| Path::new(std::ffi::OsStr::from_bytes(arg)).starts_with(dir))
 }
 
@@ -423,17 +425,11 @@ mod tests {
         let first = "--listen 127.0.0.1 --name a --zone a --config-port 7379 --sentinel-port 26379 --requirepass s";
         let mut layout = create(&up(first)).unwrap();
         layout.place_sentinels(Some(26379)).unwrap();
-        layout.instance_created = true;
         let said = |options: &str| ignored(&layout, &up(options));
         assert_eq!(said(""), [""; 0]);
         assert_eq!(said("--zone b --dns db.example.org"), [""; 0], "these count at every start");
-        assert_eq!(
-            said(first),
-            [
-                "--requirepass was for the first start; `pollux instance set default` changes the instance",
-                "as at the first start: --listen --name --config-port --sentinel-port",
-            ]
-        );
+        let same = "as at the first start: --listen --name --config-port --sentinel-port";
+        assert_eq!(said(first), [same]);
         for (options, says) in [
             ("--listen 127.0.0.2", "stays 127.0.0.1"),
             ("--name b", "stays a"),
@@ -447,7 +443,6 @@ mod tests {
             ("--shards 3", "for the cluster edition"),
             ("--listen 127.0.0.1 --plain", "stay encrypted"),
             ("--sentinel-password s", "sentinel_password in pollux.json"),
-            ("--set maxmemory=1gb", "`pollux instance set default`"),
         ] {
             let lines = said(options);
             assert!(lines[0].contains(says), "{options}: {lines:?}");

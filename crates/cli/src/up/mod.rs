@@ -11,6 +11,7 @@
 
 mod check;
 mod first;
+mod params;
 mod progress;
 mod regions;
 
@@ -22,7 +23,7 @@ use anyhow::{Context as _, Result, bail};
 use api::client::{Client, ClientError};
 use api::{CreateLink, ErrorCode, PersonRole, Status};
 use base::clock;
-use progress::{Console, Progress, Ready, Returns};
+use progress::{Console, Progress, Ready, Returns, SignIn};
 use rustix::process::Signal;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -33,10 +34,9 @@ use crate::layout::{self, INSTANCE, Layout};
 use crate::membership::Membership;
 use crate::out::{Trouble, say, time_of_day};
 use crate::shape::without_effect;
+use crate::unit::{self, Unit};
 use crate::{args, authority, operate};
 
-/// Stands for `--requirepass`.
-const PASSWORD_VARIABLE: &str = "POLLUX_REQUIREPASS";
 /// Who signs in first, unless there is an administrator already.
 const FIRST_PERSON: &str = "admin";
 const LINK_SECONDS: u64 = 3600;
@@ -56,10 +56,7 @@ pub(crate) async fn run(args: args::Up) -> Result<()> {
     let dir = std::path::absolute(&args.dir).context("the working directory is gone")?;
     let begin = Instant::now();
     let mut interrupts = Interrupts::new().context("cannot wait for signals")?;
-    let told = || std::env::var(PASSWORD_VARIABLE).ok();
-    let password = args.requirepass.clone().or_else(told);
-    let password = password.map(|password| ("requirepass".to_owned(), password));
-    let params: BTreeMap<String, String> = args.params.iter().cloned().chain(password).collect();
+    let params = params::given(&args);
     crate::roles::check_kernel()?;
     let (lock, layout, is_new) = check::prepare(&dir, &args, &params).await?;
     let mut locks = vec![lock];
@@ -120,7 +117,7 @@ async fn stop(sites: &mut [Site], dir: &Path) {
     for site in sites {
         site.stop().await;
     }
-    say(format_args!("stopped; `pollux up{}` resumes", layout::dir_option(dir)));
+    say(format_args!("stopped; `{}` resumes", unit::start_up(dir)));
 }
 
 /// Everything that runs.
@@ -152,6 +149,7 @@ impl Site {
     /// Starts config servers and agent, or finds them.
     fn start(dir: PathBuf, binary: PathBuf, layout: Layout) -> Result<Site> {
         child::create_folders(&dir)?;
+        unit::record(&dir);
         let (tell, news) = mpsc::unbounded_channel();
         let lost = layout.lost_config_servers(&dir);
         let mut config_servers = Vec::new();
@@ -217,8 +215,16 @@ impl Site {
     /// Returns when the instance serves.
     async fn bring_up(&mut self, params: BTreeMap<String, String>) -> Result<Status> {
         self.wait_for_config_servers().await?;
-        self.create_instance(params).await?;
+        let is_first = !self.layout.instance_created;
+        if is_first {
+            self.create_instance(params.clone()).await?;
+        }
         let status = self.wait_until_ready().await;
+        let instance = status.instances.iter().find(|instance| instance.name == INSTANCE);
+        if let Some(instance) = instance.filter(|_| !is_first && !params.is_empty()) {
+            let lines = params::differences(&params, &self.client, instance).await;
+            lines.iter().for_each(|line| say(format_args!("  {line}")));
+        }
         if let Err(error) = authority::hand_over(&self.dir, &self.layout) {
             tracing::warn!(%error, "the key of the first authority stays in the directory `trust`");
         }
@@ -281,7 +287,7 @@ impl Site {
     }
 
     async fn wait_for_config_servers(&mut self) -> Result<()> {
-        let deadline = Instant::now() + CONFIG_READY;
+        let (deadline, mut is_distrust_said) = (Instant::now() + CONFIG_READY, false);
         loop {
             self.pause(POLL).await;
             for address in &self.servers {
@@ -291,6 +297,11 @@ impl Site {
                         return Ok(());
                     }
                     Ok(_) => {}
+                    // The usual cause is a wrong clock, which makes the certificates invalid.
+                    Err(error @ ClientError::Stranger { .. }) if !is_distrust_said => {
+                        say(format_args!("  waiting: {error}"));
+                        is_distrust_said = true;
+                    }
                     Err(error) => tracing::debug!(%error, "not ready"),
                 }
             }
@@ -314,9 +325,6 @@ impl Site {
 
     /// On the first start. Done again after a crash in between: then it exists, which is as good.
     async fn create_instance(&mut self, params: BTreeMap<String, String>) -> Result<()> {
-        if self.layout.instance_created {
-            return Ok(());
-        }
         if let Some(told) = without_effect(params.keys().map(String::as_str)) {
             say(format_args!("  {told}"));
         }
@@ -357,15 +365,15 @@ impl Site {
 
     async fn console(&self) -> Option<Console> {
         let server = self.config_servers.first()?;
-        let link = self.first_link().await.unwrap_or_else(|error| {
+        let sign_in = self.first_sign_in().await.unwrap_or_else(|error| {
             tracing::debug!(%error, "no link to sign in");
             None
         });
-        Some(Console { url: format!("{}://{}", self.scheme(), server.address), link })
+        Some(Console { url: format!("{}://{}", self.scheme(), server.address), sign_in })
     }
 
     /// With this an administrator signs in once, as long as nobody can do so otherwise.
-    async fn first_link(&self) -> Result<Option<String>, ClientError> {
+    async fn first_sign_in(&self) -> Result<Option<SignIn>, ClientError> {
         let ways = self.client.sign_in_ways().await?;
         if ways.password || ways.openid.is_some() {
             return Ok(None);
@@ -373,8 +381,13 @@ impl Site {
         let mut people = self.client.people().await?.into_iter();
         let known = people.find(|person| person.role == PersonRole::Administrator);
         let name = known.map_or(FIRST_PERSON.to_owned(), |person| person.name);
+        // The output of a unit goes to the journal, which more users may read.
+        if Unit::own().is_some() {
+            let (name, option) = (layout::shell_word(&name), layout::dir_option(&self.dir));
+            return Ok(Some(SignIn::Command(format!("pollux user link {name}{option}"))));
+        }
         let link = self.client.create_link(&CreateLink { name, seconds: LINK_SECONDS }).await?;
-        Ok(Some(link.path))
+        Ok(Some(SignIn::Link(link.path)))
     }
 
     /// What runs beside the nodes: name, what it is, pid.

@@ -7,9 +7,9 @@ use std::time::Duration;
 use api::{Edition, InstanceStatus, NodeStatus, ProxyWord, StateWord, Status};
 use base::NodeId;
 
-use crate::address;
 use crate::layout::{self, INSTANCE};
 use crate::out::say;
+use crate::{address, unit};
 
 /// Of more nodes and proxies than these a person is told how many are in their place, not what each of them does.
 const SHOWN_COUNT_MAX: usize = 16;
@@ -201,8 +201,17 @@ pub(crate) struct RoleLine {
 pub(crate) struct Console {
     /// Without a slash at the end.
     pub(crate) url: String,
-    /// With it the first person signs in, while nobody has a password.
-    pub(crate) link: Option<String>,
+    /// `None` as soon as a user has a password.
+    pub(crate) sign_in: Option<SignIn>,
+}
+
+/// How the first administrator signs in.
+#[derive(Debug)]
+pub(crate) enum SignIn {
+    /// The path of a link that works once.
+    Link(String),
+    /// The command that makes such a link.
+    Command(String),
 }
 
 /// Where to connect, what to do next, and what runs.
@@ -232,7 +241,7 @@ pub(crate) fn summary(
         say(format_args!("{word}: instance {name} ({edition})"));
         say(format_args!("  connect   {}", connect(instance)));
     }
-    if let Some(Console { url, link }) = console {
+    if let Some(Console { url, sign_in }) = console {
         let show = |label: &str, path: &str| {
             say(format_args!("  {label}   {url}{path}"));
             if let Some(url) = address::forwarded_url(url) {
@@ -240,9 +249,13 @@ pub(crate) fn summary(
             }
         };
         show("console", "/");
-        if let Some(link) = link {
-            show("sign in", link);
-            say("            once, within an hour; then choose a password");
+        match sign_in {
+            Some(SignIn::Link(path)) => {
+                show("sign in", path);
+                say("            once, within an hour; then choose a password");
+            }
+            Some(SignIn::Command(command)) => say(format_args!("  sign in   {command}")),
+            None => {}
         }
     }
     if !status.sentinels.is_empty() {
@@ -258,7 +271,7 @@ pub(crate) fn summary(
             say(format_args!("  failover  pollux instance failover {INSTANCE}{option}"));
         }
     }
-    say(format_args!("  stop      Ctrl-C here; `pollux up{option}` resumes"));
+    say(format_args!("  stop      {}", unit::stop_and_resume(dir)));
     say(format_args!("  data      {}", dir.display()));
     for line in processes(status, roles) {
         say(format_args!("  {line}"));

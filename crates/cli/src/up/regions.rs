@@ -9,7 +9,8 @@ use anyhow::{Context as _, Result};
 use api::{CreateGlobal, JoinGlobal, Status};
 use tokio::time::Instant;
 
-use super::{Site, progress};
+use super::Site;
+use super::progress::{self, Console, SignIn};
 use crate::args;
 use crate::layout::{INSTANCE, Layout, dir_option};
 use crate::operate::watch;
@@ -77,7 +78,7 @@ pub(super) async fn serve(
     }
     let option = dir_option(&sites[0].dir);
     say(format_args!("\n  channels  pollux global status {GLOBAL}{option}"));
-    say(format_args!("  stop      Ctrl-C here; `pollux up{option}` resumes"));
+    say(format_args!("  stop      {}", crate::unit::stop_and_resume(&sites[0].dir)));
     say(format_args!("started in {:.1} s\n", begin.elapsed().as_secs_f64()));
     let count = u32::try_from(sites.len())?;
     loop {
@@ -114,8 +115,13 @@ async fn summary(site: &Site, status: &Status, name: &str) {
     for instance in &status.instances {
         say(format_args!("  connect   {}", progress::connect(instance)));
     }
-    if let Some(progress::Console { url, link }) = site.console().await {
-        say(format_args!("  console   {url}{}", link.as_deref().unwrap_or("/")));
+    if let Some(Console { url, sign_in }) = site.console().await {
+        let path = match sign_in {
+            Some(SignIn::Link(path)) => path,
+            Some(SignIn::Command(command)) => format!("/, after `{command}`"),
+            None => "/".to_owned(),
+        };
+        say(format_args!("  console   {url}{path}"));
     }
     say(format_args!("  status    pollux status{}", dir_option(&site.dir)));
 }

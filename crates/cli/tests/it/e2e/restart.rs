@@ -1,5 +1,7 @@
 //! Stops, crashes and comebacks of everything but the master.
 
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+
 use rustix::process::Signal;
 use testkit::oracle::{Oracle, judge};
 use testkit::site::{Site, master, pid, replica, signal};
@@ -99,4 +101,49 @@ fn a_killed_replica_returns_and_catches_up() {
     assert!(accounts.iter().all(|account| account.refused == 0 && account.unknown.is_empty()));
     assert!(judge(&mut site.client(), &accounts).is_clean());
     assert_eq!(site.client().call(&[b"PING"]).unwrap(), Response::Simple("PONG".into()));
+}
+
+#[test]
+fn a_later_start_names_the_password_and_parameters_that_it_ignores() {
+    let mut site = Site::new(POLLUX);
+    let port = site.port().to_string();
+    let mut start = |password: &str, maxmemory: &str| {
+        let before = site.printed().len();
+        site.set_variable("POLLUX_REQUIREPASS", password);
+        site.up(&["--port", &port, "--edition", "single", "--set", maxmemory]);
+        eventually("the start", || site.printed()[before..].contains("started in").then_some(()));
+        assert!(site.stop().success(), "{}", site.everything_printed());
+        site.printed().split_off(before)
+    };
+    start("first-secret", "maxmemory=1gb");
+    let same = start("first-secret", "maxmemory=1024mb");
+    assert!(!same.contains("instance set"), "{same}");
+    let other = start("second-secret", "maxmemory=2gb");
+    assert!(other.contains("POLLUX_REQUIREPASS) is IGNORED"), "{other}");
+    assert!(other.contains("--set maxmemory is ignored") && !other.contains("-secret"), "{other}");
+}
+
+#[test]
+fn root_leaves_only_files_of_the_owner_of_the_directory() {
+    const OWNER: u32 = 65534;
+    let root = rustix::process::geteuid().is_root().then_some(()).ok_or("another user");
+    if testkit::needs::needs("root", root).is_none() {
+        return;
+    }
+    let mut site = Site::new(POLLUX);
+    std::fs::create_dir(site.data()).unwrap();
+    std::os::unix::fs::chown(site.data(), Some(OWNER), Some(OWNER)).unwrap();
+    // Only root may enter the directory above, so every process needs the capabilities of root.
+    let above = site.data().parent().unwrap().to_owned();
+    std::fs::set_permissions(above, std::fs::Permissions::from_mode(0o700)).unwrap();
+    site.up(&["--port", &site.port().to_string()]);
+    site.wait_ready();
+    site.run_line("backup create default");
+    let port = testkit::ports::free_address().port();
+    site.run_line(&format!("instance set default --port {port}"));
+    assert!(site.stop().success(), "{}", site.everything_printed());
+    let mut files = testkit::site::files_in(&site.data());
+    assert!(files.len() > 10, "{files:?}");
+    files.retain(|file| file.symlink_metadata().unwrap().uid() != OWNER);
+    assert!(files.is_empty(), "{files:?}");
 }
