@@ -338,6 +338,8 @@ impl FileLoader {
                 },
                 // A key of a database that does not exist is an error later.
                 Notice::Sizes { db, .. } if db >= store.databases() => {}
+                // Tables for all keys could take more memory than the few wanted keys.
+                Notice::Sizes { .. } if self.is_wanted.is_some() => {}
                 Notice::Sizes { db, keys } => {
                     let keys = keys.min(self.bytes_total / KEY_BYTES_MIN);
                     store.expect(db, usize::try_from(keys).unwrap_or(usize::MAX));

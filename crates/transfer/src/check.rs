@@ -1,40 +1,49 @@
 //! Tests a backup.
 //!
 //! ```text
-//!   image, log --each against its sum--> restored in memory, up to op n --digests--> equal to those in the log?
-//!                                      on to the cut, if there is one ------> its keys are counted
+//!   image, log --each file against its sum
+//!              --for each part of the keys: restored in memory up to op n --> digests --sum--> equal to those in the log?
+//!                                           on to the cut, if there is one --> its keys are counted
 //! ```
 //!
-//! Before that the store alone must lead a restore to these files, with all slots that the part should have.
-//! Where there is no room for the data everything is read all the same. Whatever is wrong is told with the name of its file.
+//! The store alone must also lead a restore to these files, with all slots that the shard should have.
+//! A part is chosen by the hash of the whole key, so parts are equal even if all keys have one slot.
+//! Without memory for a part, the files are only read. Each fault is reported with the name of its file.
 
-use std::io::{self, Read};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::io;
+use std::ops::ControlFlow;
 
 use api::{Check, CheckOutcome};
-use base::{Position, Slot, SlotSet, UnixMs, clock};
+use base::{Slot, SlotSet, UnixMs, clock};
 use store::Store as Data;
-use store::digest::SlotDigests;
+use store::digest::{self, SlotDigests};
 use wire::effect::Effect;
+use wire::record::Record;
 
-use crate::catalog::Leg;
+use crate::catalog::{Leg, Route};
 use crate::error::TransferError;
 use crate::head::{Seal, Sealed};
 use crate::listing::Listing;
 use crate::manifest::{CheckNote, FORMAT, Manifest, NamedFile};
-use crate::measure::MEMORY_PER_FILE;
-use crate::memory;
 use crate::names::{FileName, LogName, ShardFolder};
 use crate::plan::slots_of_backup;
 use crate::progress::Progress;
-use crate::records::{LogReader, records};
+use crate::records::{LogReader, records, visit};
 use crate::restore::{self, Source};
 use crate::store::Store;
+use crate::subset::{Subset, copied};
 use crate::sum::{Sum, Summed};
+use crate::{measure, memory};
 
 const READ_BYTES: usize = 4 << 20;
 /// Files that are named at most when many are wrong.
 const NAMED_COUNT_MAX: usize = 10;
+/// Large data is restored in this many parts. Each part reads all files again.
+const PARTS_COUNT: u64 = 8;
+/// A host that is short of memory takes more parts, up to this many.
+const PARTS_COUNT_MAX: u64 = 64;
+/// Data is not divided into smaller parts than this, unless the host is short of memory.
+const PART_BYTES_MIN: u64 = 32 << 20;
 
 /// Tests what a shard has of a backup, and writes down what came of it.
 pub(crate) fn check(
@@ -50,27 +59,23 @@ pub(crate) fn check(
             format!("backup {id} was made by a newer version, and cannot be read by this one");
         return Err(TransferError::Refused(why));
     }
-    let image = listing.route_of(manifest).and_then(|route| route.image);
-    let needed_bytes = match image.map_or(0, |image| image.note.memory_bytes) {
-        0 => manifest.bytes().saturating_mul(MEMORY_PER_FILE),
-        known => known,
-    };
-    let has_room = memory::has_room(needed_bytes);
+    let route = listing.route_of(manifest);
+    let parts = route.as_ref().and_then(|it| parts(measure::estimate(it), memory::has_room));
     let mut checking = Checking {
         store,
         folder: manifest.folder(),
         manifest,
         legs: manifest.legs(u64::MAX),
-        data: has_room.then(restore::empty),
+        legs_with_copies: Vec::new(),
         digests: None,
-        restored: None,
         wrong: Vec::new(),
         damaged_files: Vec::new(),
     };
-    progress.expect(manifest.bytes());
-    progress.begin(if has_room { "restoring the backup" } else { "reading the backup" });
+    progress.expect(manifest.bytes().saturating_mul(1 + parts.unwrap_or(0)));
+    progress.begin("reading the backup");
     for file in &manifest.files {
-        checking.file(file, progress)?;
+        checking.read(file)?;
+        progress.add(file.sum.bytes);
     }
     let slots = match slots_of_backup(store, listing, manifest) {
         Err(error) if error.is_damage() => {
@@ -82,9 +87,23 @@ pub(crate) fn check(
     if checking.wrong.is_empty() {
         checking.wrong.extend(obstacle(listing, manifest, &slots));
     }
-    let note = checking.judge(&slots, now);
+    let mut restored = None;
+    if let Some((route, parts)) = route.zip(parts).filter(|_| checking.wrong.is_empty()) {
+        progress.begin("restoring the backup");
+        match checking.restore(&route, parts, &slots, progress) {
+            Ok(all) => restored = Some(all),
+            Err(error) => checking.note_damage(error)?,
+        }
+    }
+    let note = checking.judge(restored, now);
     record(store, manifest, &note)?;
     Ok(note)
+}
+
+/// In how many parts data of this size is restored; `None` if the host has no room even for the smallest part.
+fn parts(bytes: u64, has_room: impl Fn(u64) -> bool) -> Option<u64> {
+    let fewest = bytes.div_ceil(PART_BYTES_MIN).clamp(1, PARTS_COUNT);
+    (fewest..=PARTS_COUNT_MAX).find(|count| has_room(bytes / count))
 }
 
 fn record(store: &Store, manifest: &Manifest, note: &CheckNote) -> Result<(), TransferError> {
@@ -165,26 +184,29 @@ struct Checking<'c> {
     manifest: &'c Manifest,
     /// Which ops of which file count.
     legs: Vec<Leg>,
-    /// `None`: there is no room for it, or something is wrong.
-    data: Option<Data>,
-    /// Those that the log has.
+    /// The legs that rename or copy keys.
+    legs_with_copies: Vec<Leg>,
+    /// The digests that the master has written into the log.
     digests: Option<SlotDigests>,
-    /// Those of the restored data at the same op.
-    restored: Option<SlotDigests>,
     wrong: Vec<String>,
     damaged_files: Vec<String>,
 }
 
+/// The sum of the parts that were restored.
+struct Restored {
+    /// At the op that the digests of the master describe.
+    digests: SlotDigests,
+    /// At the end of the backup.
+    keys: u64,
+}
+
 impl Checking<'_> {
-    fn file(
-        &mut self,
-        named: &NamedFile,
-        progress: &mut Progress<'_>,
-    ) -> Result<(), TransferError> {
+    /// Compares a file with its sum.
+    fn read(&mut self, named: &NamedFile) -> Result<(), TransferError> {
         let file = format!("{}/{}", self.folder, named.name);
         let sum = match named.name.parse() {
-            Ok(FileName::Image(position)) => self.image(&file, position, named, progress),
-            Ok(FileName::Log(name)) => self.log(&file, &name),
+            Ok(FileName::Image(_)) => self.read_image(&file),
+            Ok(FileName::Log(name)) => self.read_log(&file, &name),
             _ => Err(TransferError::damaged(&file, "a backup has no such file")),
         };
         match sum {
@@ -194,90 +216,110 @@ impl Checking<'_> {
             Err(error) => return Err(error),
         }
         self.damaged_files.push(named.name.clone());
-        self.data = None;
         Ok(())
     }
 
-    fn image(
-        &mut self,
-        file: &str,
-        position: Position,
-        named: &NamedFile,
-        progress: &mut Progress<'_>,
-    ) -> Result<Sum, TransferError> {
-        let reading = |error: io::Error| TransferError::reading(file, &error);
-        let mut from = Shared::new(self.store.read(file)?);
-        match &mut self.data {
-            Some(data) => {
-                let (file, bytes) = (file.to_owned(), named.sum.bytes);
-                let source = Source { file, position, bytes, from: Box::new(from.clone()) };
-                source.load(data, |_| {}, progress)?;
-            }
-            None => {
-                let mut sealed = Sealed { out: io::sink(), seal: Seal::default() };
-                io::copy(&mut from, &mut sealed).map_err(reading)?;
-                sealed.seal.check().map_err(reading)?;
-                progress.add(named.sum.bytes);
-            }
-        }
-        io::copy(&mut from, &mut io::sink()).map_err(reading)?;
-        Ok(from.lock().sum())
+    fn read_image(&self, file: &str) -> Result<Sum, TransferError> {
+        let mut from = Summed::new(self.store.read(file)?);
+        let mut sealed = Sealed { out: io::sink(), seal: Seal::default() };
+        let copied = io::copy(&mut from, &mut sealed).and_then(|_| sealed.seal.check());
+        copied.map_err(|error| TransferError::reading(file, &error))?;
+        Ok(from.sum())
     }
 
-    fn log(&mut self, file: &str, name: &LogName) -> Result<Sum, TransferError> {
+    fn read_log(&mut self, file: &str, name: &LogName) -> Result<Sum, TransferError> {
         let from = Summed::new(self.store.read(file)?);
         let mut reader = LogReader::new(file.to_owned(), *name, from);
         let leg = self.legs.iter().find(|leg| leg.file == *name).copied();
+        let counts = |opid: u64| leg.is_some_and(|leg| (leg.first..=leg.last).contains(&opid));
+        let mut has_copies = false;
         while let Some(groups) = reader.next(READ_BYTES)? {
-            if let Some(leg) = leg {
-                self.apply(file, &leg, &groups)?;
+            for (record, _) in records(&groups).filter(|(it, _)| counts(it.head.opid.get())) {
+                has_copies |= copied(&record).is_some();
+                if record.head.opid.get() == self.manifest.digests_at
+                    && let Ok(Effect::DigestEnd { at, digests }) = Effect::decode(record.payload)
+                    && at == self.manifest.position.opid
+                {
+                    self.digests = SlotDigests::decode(digests);
+                }
             }
         }
+        self.legs_with_copies.extend(leg.filter(|_| has_copies));
         let mut rest = reader.into_inner();
         io::copy(&mut rest, &mut io::sink())
             .map_err(|error| TransferError::reading(file, &error))?;
         Ok(rest.sum())
     }
 
-    /// Replays whole groups, and takes the digests of the data when it has come to their op.
-    fn apply(&mut self, file: &str, leg: &Leg, groups: &[u8]) -> Result<(), TransferError> {
-        let of = self.manifest.position.opid;
-        let is_after = |opid: u64| opid > of && (leg.first..=leg.last).contains(&opid);
-        let mut rest = groups;
-        if self.restored.is_none() {
-            let before = records(groups).take_while(|(it, _)| !is_after(it.head.opid.get()));
-            let (before, after) = groups.split_at(before.map(|(_, own)| own.len()).sum());
-            self.replay(file, leg, before)?;
-            if !after.is_empty() {
-                self.restored = self.data.as_ref().map(SlotDigests::of_store);
-            }
-            rest = after;
+    /// Records the damage that a restore has met. Any other error ends the test.
+    fn note_damage(&mut self, error: TransferError) -> Result<(), TransferError> {
+        if !error.is_damage() {
+            return Err(error);
         }
-        self.replay(file, leg, rest)
+        let name = error.file().and_then(|file| self.folder.name_of(file));
+        self.damaged_files.extend(name.map(|name| name.to_string()));
+        self.wrong.push(error.to_string());
+        Ok(())
     }
 
-    fn replay(&mut self, file: &str, leg: &Leg, groups: &[u8]) -> Result<(), TransferError> {
-        let Some(data) = &mut self.data else { return Ok(()) };
-        let (of, digests_at) = (self.manifest.position.opid, self.manifest.digests_at);
-        let (end, digests) = (self.manifest.end().opid, &mut self.digests);
-        let replayed = data.replay(groups, |head, effect| {
-            let opid = head.opid.get();
-            if let Effect::DigestEnd { at, digests: told } = &effect
-                && (opid, *at) == (digests_at, of)
-            {
-                *digests = SlotDigests::decode(told);
+    /// `slots`: the slots that a restore keeps.
+    fn restore(
+        &self,
+        route: &Route,
+        parts: u64,
+        slots: &SlotSet,
+        progress: &mut Progress<'_>,
+    ) -> Result<Restored, TransferError> {
+        let mut all = Restored { digests: SlotDigests::empty(), keys: 0 };
+        let copies = if parts > 1 { self.legs_with_copies.as_slice() } else { &[] };
+        for part in 0..parts {
+            let is_wanted = move |key: &[u8]| digest::of_string(key) % parts == part;
+            let subset = Subset::find(self.store, self.folder, copies, is_wanted)?;
+            let mut data = restore::empty();
+            if let Some(image) = &route.image {
+                subset.load(Source::open(self.store, self.folder, image)?, &mut data, progress)?;
             }
-            ((leg.first..=leg.last).contains(&opid) && opid <= end).then_some(effect)
-        });
-        replayed.map(drop).map_err(|error| TransferError::damaged(file, error))
+            self.replay(route, &subset, &mut data, &mut all.digests, progress)?;
+            let entries = (0..data.databases()).flat_map(|db| data.db(db).iter_in(slots));
+            all.keys += entries.filter(|entry| subset.wants(entry.key())).count() as u64;
+        }
+        Ok(all)
     }
 
-    /// `slots`: those that a restore keeps.
-    fn judge(mut self, slots: &SlotSet, now: UnixMs) -> CheckNote {
-        let count =
-            |data: &Data| (0..data.databases()).map(|db| data.db(db).len_in(slots) as u64).sum();
-        let keys = self.data.as_ref().map_or(0, count);
-        let (outcome, why) = match (&self.data, self.restored.as_ref().zip(self.digests.as_ref())) {
+    /// Applies the log of the route, and adds the wanted keys to `digests` at the op of the backup.
+    fn replay(
+        &self,
+        route: &Route,
+        subset: &Subset,
+        data: &mut Data,
+        digests: &mut SlotDigests,
+        progress: &mut Progress<'_>,
+    ) -> Result<(), TransferError> {
+        let mut digests = Some(digests);
+        let mut add = |data: &Data| {
+            if let Some(digests) = digests.take() {
+                digests.add_keys(data, |key| subset.wants(key));
+            }
+        };
+        for leg in &route.legs {
+            let mut applied = Ok(());
+            visit(self.store, self.folder, leg, |record: &Record<'_>| {
+                if record.head.opid.get() > self.manifest.position.opid {
+                    add(data);
+                }
+                applied = subset.apply(data, record);
+                if applied.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+            let file = self.folder.file(&FileName::Log(leg.file));
+            applied.map_err(|why| TransferError::damaged(&file, why))?;
+            progress.add(leg.bytes);
+        }
+        add(data);
+        Ok(())
+    }
+
+    fn judge(mut self, restored: Option<Restored>, now: UnixMs) -> CheckNote {
+        let (outcome, why) = match (&restored, &self.digests) {
             _ if !self.wrong.is_empty() => {
                 let more = self.wrong.len().saturating_sub(NAMED_COUNT_MAX);
                 self.wrong.truncate(NAMED_COUNT_MAX);
@@ -290,8 +332,8 @@ impl Checking<'_> {
             (Some(_), None) => {
                 (CheckOutcome::Read, Some("the log has no digests to compare it with".to_owned()))
             }
-            (Some(_), Some((restored, digests))) => {
-                let found = restored.differences(digests);
+            (Some(restored), Some(digests)) => {
+                let found = restored.digests.differences(digests);
                 if found.is_empty() {
                     (CheckOutcome::Verified, None)
                 } else {
@@ -307,28 +349,28 @@ impl Checking<'_> {
         };
         CheckNote {
             check: Check { at_ms: now, outcome, why },
-            keys,
+            keys: restored.map_or(0, |restored| restored.keys),
             damaged_files: self.damaged_files,
         }
     }
 }
 
-/// A reader that two threads have, one after the other.
-#[derive(Clone)]
-struct Shared(Arc<Mutex<Summed<Box<dyn Read + Send>>>>);
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-impl Shared {
-    fn new(from: Box<dyn Read + Send>) -> Shared {
-        Shared(Arc::new(Mutex::new(Summed::new(from))))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Summed<Box<dyn Read + Send>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Read for Shared {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        self.lock().read(out)
+    #[test]
+    fn large_data_is_restored_in_eighths_or_in_the_memory_that_is_free() {
+        const MIB: u64 = 1 << 20;
+        for (data, free, count) in [
+            (0, 0, Some(1)),
+            (32, 9999, Some(1)),
+            (100, 9999, Some(4)),
+            (50_000, 99_999, Some(8)),
+            (50_000, 1000, Some(50)),
+            (50_000, 500, None),
+        ] {
+            assert_eq!(parts(data * MIB, |bytes| bytes <= free * MIB), count, "{data} {free}");
+        }
     }
 }

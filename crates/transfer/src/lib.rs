@@ -41,6 +41,7 @@ mod restore;
 mod retention;
 mod settings;
 mod store;
+mod subset;
 mod sum;
 mod sweep;
 mod worker;

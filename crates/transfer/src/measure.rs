@@ -15,7 +15,7 @@ use crate::store::Store;
 use crate::{memory, restore};
 
 /// If the memory of the data is not known, it is estimated as this many times its files.
-pub(crate) const MEMORY_PER_FILE: u64 = 4;
+const MEMORY_PER_FILE: u64 = 4;
 
 /// The memory that the image took when it was made; 0: there is no image, or it does not say.
 fn image_memory(route: &Route) -> u64 {

@@ -56,20 +56,26 @@ impl SlotDigests {
         SlotDigests { libraries: store.definitions_digest(), ..SlotDigests::empty() }
     }
 
-    fn empty() -> SlotDigests {
+    /// The digests before any key or definition is added.
+    pub fn empty() -> SlotDigests {
         SlotDigests { slots: vec![0; Slot::COUNT].into_boxed_slice(), libraries: 0 }
     }
 
     /// The digests of a store as it is. Takes as long as there is data: for tools and tests.
     pub fn of_store(store: &Store) -> SlotDigests {
-        let mut digests = SlotDigests::new(store);
-        for number in 0..store.databases() {
-            store
-                .db(number)
-                .iter()
-                .for_each(|entry| digests.add(number, entry, Times::Exact, store.grouping()));
-        }
+        let mut digests = SlotDigests::empty();
+        digests.add_keys(store, |_| true);
         digests
+    }
+
+    /// Adds the wanted keys of a store, and takes its definitions. So data can be digested one part after the other.
+    pub fn add_keys(&mut self, store: &Store, is_wanted: impl Fn(&[u8]) -> bool) {
+        self.libraries = store.definitions_digest();
+        for number in 0..store.databases() {
+            for entry in store.db(number).iter().filter(|entry| is_wanted(entry.key())) {
+                self.add(number, entry, Times::Exact, store.grouping());
+            }
+        }
     }
 
     fn add(&mut self, db: u16, entry: &Entry, times: Times, grouping: &Grouping) {
