@@ -18,7 +18,7 @@ pub enum Error {
     Refused(String),
 }
 
-/// How a gateway refuses a request of a later version.
+/// The error text for a request that only a later version knows.
 pub(crate) const UNKNOWN_REQUEST: &str = "the gateway does not know this request";
 
 impl Error {

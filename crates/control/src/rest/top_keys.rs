@@ -12,7 +12,7 @@ use super::failure::{Failure, parse};
 use super::hosts::{check_machine, machine_of};
 use crate::changes::facts::{TOP_KEYS_MAX, ask_for_top_keys};
 
-/// Keys in each list, unless the request says how many.
+/// The default number of keys in each list.
 const KEYS_DEFAULT: usize = 10;
 
 #[derive(Debug, Deserialize)]

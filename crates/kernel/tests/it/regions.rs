@@ -203,7 +203,7 @@ fn a_copy_adds_the_definitions_that_a_region_lacks_and_a_flush_leaves_them() {
     let definitions = a.call(&Call::Definitions, &[]).unwrap();
     b.call(&Call::Define, &definitions).unwrap();
     assert_eq!(b.say("FCALL app 0; FCALL own 0; FT.ALIASLIST items"), "1 2 all");
-    // A deployment that defines everything in each region works as it does without a copy.
+    // A script that loads the same definitions in each region still works: the copied ones may be defined once more.
     assert_eq!(load(&mut b, "app", 1), "app");
     assert!(load(&mut b, "app", 4).contains("already exists"));
     let create = "FT.CREATE items SCHEMA a TAG";

@@ -209,7 +209,7 @@ async fn promote(args: &Promote) -> Result<()> {
     let mut plan = ask(true).await?;
     say(text::promotion(&plan));
     let is_heard = plan.missing.iter().all(|missing| missing.is_heard);
-    // One question is enough: without an answer of a writable region, the question below is asked.
+    // If a writable region does not answer, the user is asked below, and not here as well.
     let warnings = std::future::ready(anyhow::Ok(plan.warnings.clone()));
     consequences::ask(args.yes || args.dry_run || !is_heard, warnings).await?.warn(&plan.warnings);
     let mut result = "nothing was changed".to_owned();

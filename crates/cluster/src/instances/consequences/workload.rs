@@ -85,7 +85,7 @@ impl Workload {
         Some(format!("{calls} of {names}{more}"))
     }
 
-    /// As [`uses`](Self::uses), for names with spaces between them.
+    /// Calls [`uses`](Self::uses) for the commands in `names`, which are separated by spaces.
     pub(super) fn uses_of(&self, names: &str) -> Option<String> {
         self.uses(|spec| names.split(' ').any(|name| name == spec.name))
     }

@@ -136,7 +136,7 @@ impl Session<'_, '_> {
 
     fn refused_read(&mut self) -> Result<Option<String>, String> {
         let source = &mut self.copier.from.masters[0];
-        // The probe below selects this database, too.
+        // The probe below sends SELECT 0, so the connection must be in database 0.
         source.select(0)?;
         let selects = source.info.databases().any(|it| it.db != 0);
         let reads = [["SCAN", "0"], ["DUMP", PROBE_KEY], ["PTTL", PROBE_KEY]];

@@ -17,7 +17,7 @@ use crate::migrate::writes;
 
 /// The reads are counted for this long.
 const WINDOW: Duration = Duration::from_millis(200);
-/// The most hosts of clients that are listed. The others count under the last of them.
+/// At most this many client hosts are listed. Further clients are added to the last host.
 const HOSTS_COUNT_MAX: usize = 1000;
 /// The reads that the migration sends itself.
 const OWN_READS: &str = "bf.scandump dump exists ft._list ft.aliaslist ft.info getrange hpexpiretime hscan json.get lrange \

@@ -31,7 +31,7 @@ pub(super) fn check(
     options: &CopyOptions,
     survey: &mut Survey,
 ) -> Result<(), String> {
-    // Older servers without modules have only the types that every instance holds.
+    // A server before version 8 without modules has no type that an instance lacks.
     let is_modern = |info: &Info| {
         info.major_version() >= 8
             || ["module", "pollux_version"].iter().any(|it| info.field(it).is_some())
