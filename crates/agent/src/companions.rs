@@ -134,7 +134,13 @@ fn instruct<W: Work>(
             Kept {
                 work,
                 state,
-                _task: OwnTask::spawn(keep(Arc::clone(host), order.node, ordered, reports)),
+                _task: OwnTask::spawn(keep(
+                    Arc::clone(host),
+                    order.node,
+                    order.instance.clone(),
+                    ordered,
+                    reports,
+                )),
             }
         });
         tell(&kept.work, work);
@@ -153,11 +159,16 @@ fn access(host: &Host) -> NodeAccess {
 async fn keep<W: Work>(
     host: Arc<Host>,
     node: NodeId,
+    instance: String,
     mut work: watch::Receiver<W>,
     state: watch::Sender<W::State>,
 ) {
     loop {
-        let why = match Process::start(&host, &[OsStr::new(TRANSFER), OsStr::new(W::FLAG)]) {
+        let why = match Process::start(
+            &host,
+            &[OsStr::new(TRANSFER), OsStr::new(W::FLAG)],
+            Some(&instance),
+        ) {
             Ok(mut process) => {
                 converse(&host, &mut process, &mut work, &state).await;
                 state.send_replace(W::State::default());

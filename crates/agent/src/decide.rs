@@ -26,6 +26,7 @@ pub struct Patience {
     /// Without an answer from the data path for this long a node is hung if others can do its work, milliseconds.
     pub hung_after_ms: u64,
     /// A node that does not answer but works, by the looks at its executor, counts as alive for this long, milliseconds.
+    /// Only this limit tells an endless loop from a long command. See [`Patience::for_data`].
     pub busy_ms: u64,
     /// A process that is starting, or is the only copy, may show no progress at all for this long, milliseconds.
     pub stuck_ms: u64,
@@ -45,13 +46,29 @@ impl Default for Patience {
     fn default() -> Patience {
         Patience {
             hung_after_ms: 2_000,
-            busy_ms: 30_000,
+            busy_ms: 120_000,
             stuck_ms: 30_000,
             start_ms: 600_000,
             end_ms: 30_000,
             backoff: Backoff { first_ms: 200, max_ms: 2_000 },
             settled_ms: 2_000,
         }
+    }
+}
+
+/// The time that work on each GiB of a node's memory may take, milliseconds. KEYS takes about a hundredth of that.
+const WORK_MS_PER_GIB: u64 = 60_000;
+
+/// The time that a process of this size gets in addition, as long as it makes progress.
+pub(crate) fn work_ms(memory_bytes: u64) -> u64 {
+    (memory_bytes >> 20) * WORK_MS_PER_GIB / 1024
+}
+
+impl Patience {
+    /// The limits for a process of this size. Those for a process without progress stay as they are.
+    pub(crate) fn for_data(self, memory_bytes: u64) -> Patience {
+        let more_ms = work_ms(memory_bytes);
+        Patience { busy_ms: self.busy_ms + more_ms, start_ms: self.start_ms + more_ms, ..self }
     }
 }
 
@@ -349,7 +366,7 @@ mod tests {
     fn slow_is_not_dead() {
         let efforts = [Effort::Stuck, Effort::WaitsForDisk, Effort::Stepping, Effort::Busy];
         for (duty, expect) in [
-            (Duty::Replaceable, [Some(2), Some(2), Some(2), Some(31)]),
+            (Duty::Replaceable, [Some(2), Some(2), Some(2), Some(121)]),
             (Duty::Starting, [Some(30), Some(629), Some(629), Some(629)]),
             (Duty::OnlyCopy, [Some(30), None, None, None]),
         ] {
@@ -359,10 +376,19 @@ mod tests {
     }
 
     #[test]
+    fn a_large_master_may_work_for_longer_but_not_hang() {
+        let patience = Patience::default().for_data(50 << 30);
+        let credit = |effort, ms| credit(Duty::Replaceable, effort, ms, &patience);
+        assert_eq!(credit(Effort::Busy, 3_000_000), Credit::Answer);
+        assert_eq!(credit(Effort::Busy, 3_200_000), Credit::None);
+        assert_eq!(credit(Effort::Stuck, 500), Credit::None);
+    }
+
+    #[test]
     fn the_config_servers_hear_of_a_new_master_whose_disk_hangs() {
         let credit = |effort, ms| credit(Duty::Starting, effort, ms, &Patience::default());
         assert_eq!(credit(Effort::Stepping, 5_000), Credit::Answer);
         assert_eq!(credit(Effort::WaitsForDisk, 5_000), Credit::Reprieve);
-        assert_eq!(credit(Effort::Busy, 30_000), Credit::Reprieve);
+        assert_eq!(credit(Effort::Busy, 120_000), Credit::Reprieve);
     }
 }

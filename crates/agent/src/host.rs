@@ -38,9 +38,10 @@ use crate::courier::Assignment;
 use crate::cut::Cuts;
 use crate::decide::Patience;
 use crate::directory::{DirectoryLock, LockError, create_private, next_start};
+use crate::disk_claims::DiskClaims;
 use crate::drill::Drills;
 use crate::idle::Idleness;
-use crate::isolation::Groups;
+use crate::isolation::Root;
 use crate::keeper::{self, Handle, Host, Instruction};
 use crate::kept_writes::KeptWrites;
 use crate::listeners::{self, Listeners};
@@ -246,6 +247,7 @@ struct Keepers {
     addresses: Addresses,
     listeners: Listeners,
     transfers: Transfers,
+    disk_claims: DiskClaims,
     kept_writes: KeptWrites,
     companions: Companions,
     observers: Observers,
@@ -291,6 +293,7 @@ impl Keepers {
             ports: Ports::new(options.ports.clone()),
             patience: options.patience,
             certificates,
+            groups: Root::open(options.owns_cgroup),
             client,
             board: Arc::default(),
             urgent: Notify::new(),
@@ -320,13 +323,10 @@ impl Keepers {
             addresses: Addresses::open(Arc::clone(&host)),
             listeners: Listeners::default(),
             transfers: Transfers::begin(Arc::clone(&host)),
+            disk_claims: DiskClaims::begin(options.nodes_dir.clone()),
             kept_writes: KeptWrites::new(&options.host_dir),
             companions: Companions::default(),
-            observers: Observers::begin(
-                Arc::clone(&host),
-                start,
-                Groups::open(options.owns_cgroup),
-            ),
+            observers: Observers::begin(Arc::clone(&host), start),
             upgrader: options.programs.clone().map(|it| Upgrader::begin(it, Arc::clone(&host))),
             host,
             questions: Questions::new(),
@@ -507,6 +507,7 @@ impl Keepers {
         let own = reports.filter_map(|report| report.as_ref().map(listeners::sockets)).flatten();
         self.listeners.look(own.chain(self.proxies.sockets()), tick());
         let mut report = self.report();
+        self.disk_claims.note(&report.nodes);
         let running = self.running(&report);
         report.program = self.upgrader.as_ref().map(|it| it.report(&running.processes));
         self.observers.tell(Some(running));

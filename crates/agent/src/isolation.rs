@@ -3,8 +3,9 @@
 //!
 //! ```text
 //!   <own group>                 given to this agent (POLLUX_OWN_CGROUP); no process stays in it
-//!     |- agent                  the agent, and everything that is no node or proxy
-//!     |- instance-shop          its nodes and proxies: cpu.weight, io.weight, memory.high, memory.max
+//!     |- agent                  the agent and a config server
+//!     |- transfer-worker        the process that archives the logs of all instances
+//!     |- instance-shop          its nodes, proxies and jobs: cpu.weight, io.weight, memory.high, memory.max
 //!     `- instance-cart
 //! ```
 //!
@@ -12,6 +13,7 @@
 //! - "No Internal Process Constraint": resources are divided among the groups below only while no process is in the group itself.
 //! - "Top-down Constraint": only what `cgroup.controllers` lists can be switched on in `cgroup.subtree_control`.
 //! - "Delegation Containment": who is not root moves processes only within the group that was given to it.
+//! - "Memory Ownership": memory stays charged to the group in which a process has taken it.
 //!
 //! systemd starts the main process of a unit in the group of the unit, whoever lives below it, and the kernel refuses that while
 //! resources are divided there. So the unit switches that off when its main process has ended (`ExecStopPost` in
@@ -19,7 +21,10 @@
 //!
 //! Invariants
 //! - Whatever cannot be done here, nodes run. The report of the host says what is missing.
-//! - No bound ends a node for loading, for a full synchronization, or for data that it had before the bound.
+//! - The bounds of memory follow from the [`budget`] at each look.
+
+mod budget;
+mod disk;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -29,9 +34,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::ProcessId;
+use base::number::parse_proc_bytes;
+use machine::{AGENT_GROUP as OWN, INSTANCE_GROUP as PREFIX, WORKER_GROUP};
 use rustix::io::Errno;
 use tokio::sync::watch;
 
+use self::budget::{Bound, Claim};
 use crate::process::started;
 use crate::running::{Running, Share};
 use crate::task::{every, tell};
@@ -41,11 +49,9 @@ const MOUNT: &str = machine::GROUPS;
 /// What this agent belongs to.
 const MEMBERSHIP: &str = "/proc/self/cgroup";
 
-/// How often it is looked whether somebody has started a process in the own group.
+/// The time between two looks at the memory of the groups, and for new processes in the own group.
 const LOOK: Duration = Duration::from_secs(1);
 
-const OWN: &str = "agent";
-const PREFIX: &str = machine::INSTANCE_GROUP;
 const CONTROLLERS: [&str; 3] = ["cpu", "io", "memory"];
 /// Files with weights, as far as there are such. The scheduler of a disk decides which of them it goes by, if any.
 const WEIGHTS: [(&str, &str); 3] =
@@ -55,72 +61,63 @@ const WEIGHTS: [(&str, &str); 3] =
 const INSTANCE_WEIGHT: u64 = 100;
 const OWN_WEIGHT: u64 = 400;
 
-/// Memory of a process beside its data: buffers of clients, the newest part of the log, files that the system keeps in memory.
-const BESIDE_DATA: u64 = 1 << 30;
+/// The worker serves all instances. Beside two busy instances it takes an eleventh, so each keeps 90 % of its half.
+const WORKER_WEIGHT: u64 = 20;
+
+/// The fields of `memory.stat` that Linux cannot take back without swap, besides `anon`.
+const PINNED: [&str; 5] = ["shmem", "sock", "kernel_stack", "pagetables", "slab_unreclaimable"];
+
+/// The group that was given to this agent, or why there is none.
+#[derive(Clone, Debug)]
+pub(crate) struct Root(Result<PathBuf, String>);
 
 /// The control groups of this host.
 #[derive(Debug)]
 pub(crate) struct Groups {
-    /// The own group, or why there is none.
-    root: Result<PathBuf, String>,
-    /// Resources are divided among the groups below it.
+    root: Root,
+    /// Resources are divided among the groups below the root.
     is_divided: bool,
     /// Controllers that do so.
     active: Vec<&'static str>,
     /// What went wrong last.
     trouble: Option<String>,
-    /// By instance.
+    /// Why the weights do not count at the disk.
+    unshared_disk: Option<String>,
+    /// By the name of the group.
     known: BTreeMap<String, Known>,
 }
 
-/// What was done for an instance.
+/// What was done for a group.
 #[derive(Clone, PartialEq, Debug, Default)]
 struct Known {
-    bounds: Option<Bounds>,
+    weight: u64,
     processes: Vec<ProcessId>,
+    /// The bound by the budget, bytes.
+    bound: Option<u64>,
+    /// The values in `memory.high` and `memory.max`.
+    written: Option<Bound>,
 }
 
-/// Bytes; `None`: there is no bound.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Bounds {
-    /// Above this the system takes memory back, and slows the instance down.
-    high: Option<u64>,
-    /// Above this it ends one of its processes.
-    max: Option<u64>,
-}
-
-impl Bounds {
-    const NONE: Bounds = Bounds { high: None, max: None };
-
-    /// With room for a full synchronization, which may begin at any time: a replica then has its former data and the new one,
-    /// and what the allocator cannot use.
-    fn of(share: &Share) -> Bounds {
-        let Some(data) = share.maxmemory.filter(|_| share.is_settled) else { return Bounds::NONE };
-        let beside = BESIDE_DATA * share.processes.len() as u64;
-        // People may write any number.
-        let bound =
-            |times: u64, beside: u64| Some(data.saturating_mul(times).saturating_add(beside));
-        Bounds { high: bound(3, beside), max: bound(4, 2 * beside) }
-    }
-
-    /// The same where `used` bytes are taken already: an instance has more data than `maxmemory` if that was lowered.
-    fn beyond(self, used: u64) -> Bounds {
-        let raise = |bound: Option<u64>, least: u64| bound.map(|bytes| bytes.max(least));
-        Bounds { high: raise(self.high, 2 * used), max: raise(self.max, 3 * used) }
-    }
-}
-
-/// Keeps instances apart until it is aborted, and tells how that goes.
+/// Keeps instances apart until it is aborted, and tells how that goes. `data_dir`: a directory on the disk of the nodes.
 pub(crate) async fn keep(
     mut groups: Groups,
+    data_dir: PathBuf,
     mut running: watch::Receiver<Option<Running>>,
     telling: watch::Sender<String>,
 ) {
     let mut tick = every(LOOK);
-    loop {
+    while groups.root.0.is_ok() {
         let seen = running.borrow_and_update().clone();
         if let Some(seen) = seen {
-            groups.tend(&seen);
+            let data_dir = data_dir.clone();
+            // A write of a lower bound returns only when Linux has dropped the cached files above that bound.
+            let tended = tokio::task::spawn_blocking(move || {
+                groups.unshared_disk = disk::why_unshared(&data_dir);
+                groups.tend(&seen, machine::memory().map(|memory| memory.total_bytes));
+                groups
+            });
+            let Ok(tended) = tended.await else { return };
+            groups = tended;
             tell(&telling, groups.to_string());
         }
         tokio::select! {
@@ -134,28 +131,47 @@ pub(crate) async fn keep(
     }
 }
 
-impl Groups {
+impl Root {
     /// `is_given`: the control group of this process is for this agent to divide.
-    pub(crate) fn open(is_given: bool) -> Groups {
+    pub(crate) fn open(is_given: bool) -> Root {
         if !is_given {
-            return Groups::new(Err("the agent has no control group of its own".to_owned()));
+            return Root(Err("the agent has no control group of its own".to_owned()));
         }
         let membership = fs::read_to_string(MEMBERSHIP).unwrap_or_default();
-        Groups::new(find_root(Path::new(MOUNT), &membership))
+        Root(find_root(Path::new(MOUNT), &membership))
     }
 
-    fn new(root: Result<PathBuf, String>) -> Groups {
-        let (active, trouble, known) = (Vec::new(), None, BTreeMap::new());
-        Groups { root, is_divided: false, active, trouble, known }
+    /// Moves a child that has not begun its work into the group of its instance. `None`: the child is the worker.
+    pub(crate) fn admit(&self, pid: u32, instance: Option<&str>) {
+        let Ok(root) = &self.0 else { return };
+        let name = instance.map_or(WORKER_GROUP.to_owned(), |name| format!("{PREFIX}{name}"));
+        if let Err(error) = create(root, &name).and_then(|group| enter(&group, &pid.to_string())) {
+            tracing::warn!(%error, pid, "a process stays in the control group of the agent");
+        }
+    }
+}
+
+impl Groups {
+    pub(crate) fn new(root: Root) -> Groups {
+        let (active, known) = (Vec::new(), BTreeMap::new());
+        Groups { root, is_divided: false, active, trouble: None, unshared_disk: None, known }
     }
 
-    /// Puts every process into the group of its instance.
-    fn tend(&mut self, running: &Running) {
-        let Ok(root) = self.root.clone() else { return };
+    /// Puts every process into the group of its instance, and divides the memory of the host.
+    fn tend(&mut self, running: &Running, host_bytes: Option<u64>) {
+        let Ok(root) = self.root.0.clone() else { return };
+        let worker = Share { is_limited: false, ..Share::default() };
+        let instances = running.instances.iter().map(|(name, it)| (format!("{PREFIX}{name}"), it));
+        let shares = BTreeMap::from_iter(instances.chain([(WORKER_GROUP.to_owned(), &worker)]));
         let mut done = self.divide(&root);
         if done.is_ok() {
-            for (name, share) in &running.instances {
-                done = done.and(self.separate(&root, name, share));
+            for (name, share) in &shares {
+                let yields = name == WORKER_GROUP && running.instances.len() > 1;
+                let weight = if yields { WORKER_WEIGHT } else { INSTANCE_WEIGHT };
+                done = done.and(self.separate(&root, name, share, weight));
+            }
+            if self.active.contains(&"memory") {
+                done = done.and(self.bound_memory(&root, &shares, host_bytes));
             }
         }
         let trouble = done.err().map(|error| error.to_string());
@@ -167,9 +183,8 @@ impl Groups {
         self.trouble = trouble;
         self.known.retain(|name, _| {
             // A group can be removed when its last process has ended.
-            let group = root.join(format!("{PREFIX}{name}"));
-            running.instances.contains_key(name)
-                || (fs::remove_dir(&group).is_err() && group.exists())
+            let group = root.join(name);
+            shares.contains_key(name) || (fs::remove_dir(&group).is_err() && group.exists())
         });
     }
 
@@ -195,23 +210,14 @@ impl Groups {
         self.set_weights(&own, OWN_WEIGHT)
     }
 
-    fn separate(&mut self, root: &Path, name: &str, share: &Share) -> io::Result<()> {
+    fn separate(&mut self, root: &Path, name: &str, share: &Share, weight: u64) -> io::Result<()> {
         let known = self.known.get(name).cloned().unwrap_or_default();
-        let bounds = Bounds::of(share);
-        if known.bounds == Some(bounds) && known.processes == share.processes {
+        if known.weight == weight && known.processes == share.processes {
             return Ok(());
         }
-        let group = create(root, &format!("{PREFIX}{name}"))?;
-        if known.bounds.is_none() {
-            self.set_weights(&group, INSTANCE_WEIGHT)?;
-        }
-        if known.bounds != Some(bounds) && self.active.contains(&"memory") {
-            let used = read(&group.join("memory.current"))?;
-            let Bounds { high, max } = bounds.beyond(used.trim().parse().unwrap_or(0));
-            for (file, bound) in [("memory.high", high), ("memory.max", max)] {
-                let text = bound.map_or("max".to_owned(), |bytes| bytes.to_string());
-                write(&group.join(file), &text)?;
-            }
+        let group = create(root, name)?;
+        if known.weight != weight {
+            self.set_weights(&group, weight)?;
         }
         for process in share.processes.iter().filter(|it| !known.processes.contains(it)) {
             // Nobody else may have its number by now.
@@ -220,7 +226,52 @@ impl Groups {
             }
         }
         let processes = share.processes.clone();
-        self.known.insert(name.to_owned(), Known { bounds: Some(bounds), processes });
+        self.known.insert(name.to_owned(), Known { weight, processes, ..known });
+        Ok(())
+    }
+
+    fn bound_memory(
+        &mut self,
+        root: &Path,
+        shares: &BTreeMap<String, &Share>,
+        host_bytes: Option<u64>,
+    ) -> io::Result<()> {
+        let host_bytes =
+            host_bytes.ok_or_else(|| io::Error::other("the host's memory is unknown"))?;
+        let (mut claims, mut groups) = (Vec::new(), Vec::new());
+        for (name, known) in &mut self.known {
+            let Some(share) = shares.get(name) else { continue };
+            let group = root.join(name);
+            let (charged, uncharged) = held_bytes(&group)?;
+            let of_earlier_agent = || {
+                let max: u64 = read(&group.join("memory.max")).ok()?.trim().parse().ok()?;
+                Some(max.saturating_add(uncharged))
+            };
+            claims.push(Claim {
+                promised: share.promised_bytes,
+                is_limited: share.is_limited,
+                is_loading: share.is_loading,
+                held: charged + uncharged,
+                former: known.bound.or_else(of_earlier_agent),
+            });
+            groups.push((group, uncharged, known));
+        }
+        let mut changes =
+            Vec::from_iter(groups.into_iter().zip(budget::divide(host_bytes, &claims)));
+        // Bounds fall before others rise.
+        changes.sort_by_key(|((.., known), bound)| known.bound.is_some_and(|it| it < bound.max));
+        for ((group, uncharged, known), bound) in changes {
+            known.bound = Some(bound.max);
+            // In whole MiB, so that an idle host writes nothing.
+            let own = |bytes: u64| (bytes - uncharged) >> 20 << 20;
+            let bound = Bound { high: bound.high.map(own), max: own(bound.max) };
+            if known.written != Some(bound) {
+                let high = bound.high.map_or("max".to_owned(), |bytes| bytes.to_string());
+                write(&group.join("memory.high"), &high)?;
+                write(&group.join("memory.max"), &bound.max.to_string())?;
+                known.written = Some(bound);
+            }
+        }
         Ok(())
     }
 
@@ -238,16 +289,34 @@ impl Display for Groups {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_missing = |name: &&str| !self.active.contains(name);
         let missing: Vec<&str> = CONTROLLERS.into_iter().filter(is_missing).collect();
-        match (&self.root, &self.trouble) {
+        match (&self.root.0, &self.trouble) {
             (Err(why), _) => write!(f, "off: {why}"),
             (Ok(_), Some(why)) => write!(f, "incomplete: {why}"),
             (Ok(_), None) if !self.is_divided => f.write_str("off: the agent has just started"),
-            (Ok(_), None) if missing.is_empty() => f.write_str("on"),
+            (Ok(_), None) if missing.is_empty() => match &self.unshared_disk {
+                Some(why) => {
+                    write!(f, "incomplete: CPU and memory are divided, but not the disk: {why}")
+                }
+                None => f.write_str("on"),
+            },
             (Ok(_), None) => {
                 write!(f, "incomplete: the control group has no {}", missing.join(", no "))
             }
         }
     }
+}
+
+/// The memory of a group's processes without cached files: the bytes that Linux charges to the group, and the other bytes.
+/// The latter were taken before a process entered the group, or before the unit switched the controller off and on.
+fn held_bytes(group: &Path) -> io::Result<(u64, u64)> {
+    let resident = |pid: &str| {
+        parse_proc_bytes(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?, "RssAnon:")
+    };
+    let resident: u64 = read(&group.join("cgroup.procs"))?.lines().filter_map(resident).sum();
+    let stat = read(&group.join("memory.stat"))?;
+    let field = |name: &str| machine::field(&stat, name).unwrap_or(0);
+    let anon = field("anon");
+    Ok((anon + PINNED.map(field).iter().sum::<u64>(), resident.saturating_sub(anon)))
 }
 
 /// The group that was given to this agent. If it was started from the group that it makes for itself, it is the one above.
@@ -308,7 +377,7 @@ mod tests {
         for file in ["cgroup.procs", "cpu.weight", "io.weight", "memory.high", "memory.max"] {
             fs::write(dir.join(file), "").unwrap();
         }
-        fs::write(dir.join("memory.current"), "4096\n").unwrap();
+        fs::write(dir.join("memory.stat"), format!("anon {GB}\nfile {}\n", 9 * GB)).unwrap();
     }
 
     fn running(share: &Share) -> Running {
@@ -321,33 +390,39 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path();
         let told = |file: &str| fs::read_to_string(root.join(file)).unwrap();
-        ["agent", "instance-shop"].iter().for_each(|name| make_group(&root.join(name)));
+        [OWN, WORKER_GROUP, "instance-shop"].iter().for_each(|name| make_group(&root.join(name)));
         fs::write(root.join("cgroup.procs"), "11\n12\n").unwrap();
         fs::write(root.join("cgroup.controllers"), "cpuset cpu io memory pids\n").unwrap();
         fs::write(root.join("cgroup.subtree_control"), "").unwrap();
         let pid = std::process::id();
         let process = ProcessId { pid, started: started(pid).unwrap() };
         let gone = ProcessId { pid, started: 1 };
-        let mut share =
-            Share { processes: vec![process, gone], maxmemory: Some(GB), is_settled: true };
-        let mut groups = Groups::new(find_root(root, "1:cpu:/\n0::/agent\n"));
-        groups.tend(&running(&share));
+        let share =
+            Share { processes: vec![process, gone], promised_bytes: 4 * GB, ..Share::default() };
+        let open = || Groups::new(Root(find_root(root, "1:cpu:/\n0::/agent\n")));
+        let mut groups = open();
+        groups.tend(&running(&share), Some(8 * GB));
         assert_eq!(groups.to_string(), "on");
         assert_eq!(told("agent/cgroup.procs"), "11\n12\n");
         assert_eq!(told("cgroup.subtree_control"), "+cpu\n+io\n+memory\n");
         assert_eq!(told("instance-shop/cgroup.procs"), format!("{pid}\n"));
         assert_eq!(told("instance-shop/cpu.weight"), "100\n");
-        assert_eq!(told("instance-shop/memory.high"), format!("{}\n", 5 * GB));
+        let bound = format!("{}\n", 4 * GB);
+        assert_eq!(told("instance-shop/memory.max"), bound);
+        assert_eq!(told("transfer-worker/memory.max"), format!("{}\n", 3488_u64 << 20));
 
         // As the kernel shows it from now on. Nothing is new, so nothing is said.
         fs::write(root.join("cgroup.procs"), "").unwrap();
-        groups.tend(&running(&share));
+        groups.tend(&running(&share), Some(8 * GB));
         assert_eq!(told("cgroup.subtree_control"), "+cpu\n+io\n+memory\n");
-        assert_eq!(told("instance-shop/memory.max"), format!("{}\n", 8 * GB));
-        share.is_settled = false;
-        groups.tend(&running(&share));
-        assert_eq!(told("instance-shop/memory.max"), format!("{}\nmax\n", 8 * GB));
-        assert_eq!(told("instance-shop/cgroup.procs"), format!("{pid}\n"));
+        assert_eq!(told("instance-shop/memory.max"), bound);
+        open().tend(&running(&share), Some(8 * GB));
+        assert_eq!(told("instance-shop/memory.max"), bound.repeat(2), "the next agent");
+
+        groups.root.admit(7, None);
+        assert_eq!(told("transfer-worker/cgroup.procs"), "7\n");
+        groups.unshared_disk = Some("why".to_owned());
+        assert!(groups.to_string().starts_with("incomplete: CPU and memory are divided"));
     }
 
     #[test]
@@ -355,13 +430,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path();
         let check = |membership: &str, expect: &str| {
-            let mut groups = Groups::new(find_root(root, membership));
-            groups.tend(&Running::default());
+            let mut groups = Groups::new(Root(find_root(root, membership)));
+            groups.tend(&Running::default(), Some(GB));
             assert!(groups.to_string().starts_with(expect), "{membership:?}: {groups}");
         };
         check("1:cpu:/\n", "off: the system has no control groups of version 2");
         check("0::/a.service\n", "off: ");
-        make_group(&root.join("a.service/agent"));
+        for name in [OWN, WORKER_GROUP] {
+            make_group(&root.join("a.service").join(name));
+        }
         for file in ["cgroup.procs", "cgroup.subtree_control"] {
             fs::write(root.join("a.service").join(file), "").unwrap();
         }
@@ -369,22 +446,7 @@ mod tests {
         check("0::/a.service\n", "incomplete: the control group has no cpu, no io");
         fs::remove_file(root.join("a.service/cgroup.subtree_control")).unwrap();
         check("0::/a.service/agent\n", "incomplete: ");
-        let without = Groups::open(false).to_string();
+        let without = Groups::new(Root::open(false)).to_string();
         assert_eq!(without, "off: the agent has no control group of its own");
-    }
-
-    #[test]
-    fn bounds_leave_room_for_all_that_a_node_does() {
-        let check = |maxmemory, is_settled, used: u64, expect: [Option<u64>; 2]| {
-            let process = ProcessId { pid: 1, started: 1 };
-            let share = Share { processes: vec![process], maxmemory, is_settled };
-            let Bounds { high, max } = Bounds::of(&share).beyond(used);
-            assert_eq!([high, max], expect, "{share:?} {used}");
-        };
-        check(Some(2 * GB), true, GB, [Some(7 * GB), Some(10 * GB)]);
-        check(Some(2 * GB), true, 20 * GB, [Some(40 * GB), Some(60 * GB)]);
-        check(Some(2 * GB), false, GB, [None, None]);
-        check(None, true, GB, [None, None]);
-        check(Some(u64::MAX / 2), true, GB, [Some(u64::MAX), Some(u64::MAX)]);
     }
 }

@@ -37,6 +37,7 @@ use crate::conversation::{self, Courier, IDLE_DELAY, LOOK_OVERDUE};
 use crate::courier::{Assignment, NodeProtocol, Peer};
 use crate::decide::{Duty, Patience, Wanted};
 use crate::drill::Loss;
+use crate::isolation::Root;
 use crate::life::{Life, NODE};
 use crate::link::Expected;
 use crate::metrics::{Asker, Board};
@@ -77,6 +78,8 @@ pub(crate) struct Host {
     pub patience: Patience,
     /// `None`: links to nodes are plain.
     pub certificates: Option<Certificates>,
+    /// Where the control groups of instances are.
+    pub groups: Root,
     /// Speaks with the config servers.
     pub client: Arc<Client>,
     /// Where couriers leave what processes tell of their figures.

@@ -21,7 +21,7 @@ use base::Awake;
 use base::clock::awake;
 
 use crate::decide::{
-    Action, Credit, Duty, KillReason, Patience, Seen, Silence, Wanted, credit, decide,
+    Action, Credit, Duty, KillReason, Patience, Seen, Silence, Wanted, credit, decide, work_ms,
 };
 use crate::directory::{create_private, replace_unsynced};
 use crate::effort::Thread;
@@ -78,11 +78,23 @@ struct Running {
     reprieved_at: Awake,
     /// Memory that it had when that was looked at last, and when that was.
     memory: Option<(u64, Awake)>,
+    /// [`machine::oom_kills`] at the last two looks at its memory. The older count is from before any kill of this process.
+    oom_kills: [Option<u64>; 2],
     ending: Option<Awake>,
     killed: Option<KillReason>,
 }
 
 impl Running {
+    fn memory_bytes(&self) -> u64 {
+        self.memory.map_or(0, |(bytes, _)| bytes)
+    }
+
+    /// From when its time to end counts. Progress extends that time by the work that its data may need.
+    fn ending_since(&self, asked_at: Awake) -> Awake {
+        let progressed_at = self.silence.since().max(self.reprieved_at);
+        progressed_at.clamp(asked_at, asked_at.plus_ms(work_ms(self.memory_bytes())))
+    }
+
     fn forget_silence(&mut self, now: Awake) {
         (self.answered_at, self.thread) = (now, None);
     }
@@ -92,7 +104,8 @@ impl Running {
         let Some(thread) = self.process.main_thread() else { return };
         let effort = thread.effort(self.thread.replace(thread));
         let duty = if self.has_answered || duty == Duty::OnlyCopy { duty } else { Duty::Starting };
-        match credit(duty, effort, now.ms_since(self.answered_at), patience) {
+        let patience = patience.for_data(self.memory_bytes());
+        match credit(duty, effort, now.ms_since(self.answered_at), &patience) {
             Credit::Answer => self.silence.broken(now),
             Credit::Reprieve => self.reprieved_at = now,
             Credit::None => {}
@@ -208,8 +221,7 @@ impl Life {
 
     /// Memory that the process has; 0: not known.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        let memory = self.running.as_ref().and_then(|running| running.memory);
-        memory.map_or(0, |(bytes, _)| bytes)
+        self.running.as_ref().map_or(0, Running::memory_bytes)
     }
 
     /// Since when it is asked to end.
@@ -247,7 +259,9 @@ impl Life {
         match &self.running {
             None => Seen::Gone { since: self.ended_at, failures: self.failures },
             Some(Running { killed: Some(_), .. }) => Seen::Killed,
-            Some(Running { ending: Some(since), .. }) => Seen::Ending { since: *since },
+            Some(running @ Running { ending: Some(at), .. }) => {
+                Seen::Ending { since: running.ending_since(*at) }
+            }
             Some(running) => Seen::Running {
                 since: running.since,
                 answered: running.has_answered,
@@ -309,6 +323,7 @@ impl Life {
             thread: None,
             reprieved_at: now,
             memory: None,
+            oom_kills: [machine::oom_kills(); 2],
             ending: None,
             killed: None,
         });
@@ -360,6 +375,10 @@ impl Life {
             && running.memory.is_none_or(|(_, at)| now.ms_since(at) >= SIZES_EVERY_MS)
         {
             running.memory = running.process.memory_bytes().map(|bytes| (bytes, now));
+            // A dying process has no memory any more.
+            if running.memory.is_some() {
+                running.oom_kills = [running.oom_kills[1], machine::oom_kills()];
+            }
         }
         if let Some(running) = &mut self.running
             && now.ms_since(running.silence.since()) >= LOOK_AFTER_MS
@@ -403,6 +422,9 @@ impl Life {
                 Some(why) => format!("{exit}: {why}"),
                 None => exit.to_string(),
             },
+            (None, _) if is_oom_kill(exit, running.oom_kills[0], machine::oom_kills()) => {
+                LastExit::OUT_OF_MEMORY.to_owned()
+            }
             (None, _) => exit.to_string(),
         };
         self.ended = match (running.killed, exit) {
@@ -454,6 +476,12 @@ impl Life {
     }
 }
 
+/// Linux does not name the victim to its parent, but counts the kill before it sends the signal.
+fn is_oom_kill(exit: Exit, kills_before: Option<u64>, kills_now: Option<u64>) -> bool {
+    matches!(exit, Exit::Signal(9) | Exit::Unknown)
+        && kills_before.zip(kills_now).is_some_and(|(before, now)| now > before)
+}
+
 fn absent_is_fine(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -464,6 +492,14 @@ fn absent_is_fine(result: io::Result<()>) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_kill_by_linux_needs_the_signal_and_the_count() {
+        assert!(is_oom_kill(Exit::Signal(9), Some(1), Some(2)));
+        assert!(!is_oom_kill(Exit::Signal(9), Some(2), Some(2)));
+        assert!(!is_oom_kill(Exit::Signal(9), None, Some(2)));
+        assert!(!is_oom_kill(Exit::Signal(11), Some(1), Some(2)));
+    }
 
     #[tokio::test]
     async fn a_process_that_fails_is_told_of_and_waits_for_its_next_start() {

@@ -8,8 +8,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::{NodeOrder, NodePhase, NodeReport, ProcessId, ProxyOrder, ProxyReport};
+use api::{NodeOrder, NodePhase, NodeReport, ProcessId, ProxyOrder, ProxyReport, Role};
 use base::number::parse_memory;
+use protocol::memory::{PROCESS_BYTES, promised_bytes};
 use tokio::sync::watch;
 
 use crate::isolation::{self, Groups};
@@ -28,39 +29,54 @@ pub(crate) struct Running {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Share {
     pub(crate) processes: Vec<ProcessId>,
-    /// Sum of `maxmemory` of its nodes (bytes). `None`: one of them has no bound.
-    pub(crate) maxmemory: Option<u64>,
-    /// No node is about to load or to fetch its data.
-    pub(crate) is_settled: bool,
+    /// The memory that its nodes and proxies need when they are full.
+    pub(crate) promised_bytes: u64,
+    /// Each node keeps its data below a `maxmemory`.
+    pub(crate) is_limited: bool,
+    /// A node is about to load or to fetch its data.
+    pub(crate) is_loading: bool,
 }
 
 impl Default for Share {
     fn default() -> Share {
-        Share { processes: Vec::new(), maxmemory: Some(0), is_settled: true }
+        Share { processes: Vec::new(), promised_bytes: 0, is_limited: true, is_loading: false }
     }
 }
 
 impl Running {
+    /// A node that is to run keeps its share also between two processes, and while its first data is laid out.
     pub(crate) fn add_node(&mut self, order: Option<&NodeOrder>, report: &NodeReport) {
-        let Some(process) = report.process.running() else { return };
-        self.processes.insert(report.node.to_string(), process);
+        let process = report.process.running();
+        self.processes.extend(process.map(|process| (report.node.to_string(), process)));
         let Some(order) = order.filter(|order| !order.instance.is_empty()) else { return };
-        let bound = order.params.get("maxmemory").and_then(|text| parse_memory(text));
-        let is_ready = report.state.as_ref().is_some_and(|state| state.phase == NodePhase::Ready);
+        if process.is_none() && matches!(order.role, Role::Stopped | Role::Removed) {
+            return;
+        }
+        let maxmemory = maxmemory(&order.params);
         let share = self.instances.entry(order.instance.clone()).or_default();
-        share.processes.push(process);
-        let both = share.maxmemory.zip(bound.filter(|bytes| *bytes > 0));
-        share.maxmemory = both.map(|(sum, bytes)| sum.saturating_add(bytes));
-        share.is_settled &= is_ready;
+        share.processes.extend(process);
+        share.promised_bytes = share.promised_bytes.saturating_add(promised_bytes(maxmemory));
+        // An instance keeps all keys while it follows another server.
+        share.is_limited &= maxmemory > 0 && order.source.is_none();
+        share.is_loading |= report.state.as_ref().is_none_or(|it| it.phase != NodePhase::Ready);
     }
 
     pub(crate) fn add_proxy(&mut self, order: Option<&ProxyOrder>, report: &ProxyReport) {
         let Some(process) = report.process.running() else { return };
         self.processes.insert(report.proxy.to_string(), process);
         if let Some(order) = order {
-            self.instances.entry(order.instance.clone()).or_default().processes.push(process);
+            let share = self.instances.entry(order.instance.clone()).or_default();
+            share.processes.push(process);
+            share.promised_bytes = share.promised_bytes.saturating_add(PROCESS_BYTES);
+            // No `maxmemory` limits the replies that pass through a proxy.
+            share.is_limited = false;
         }
     }
+}
+
+/// 0: no limit.
+fn maxmemory(params: &BTreeMap<String, String>) -> u64 {
+    params.get("maxmemory").and_then(|text| parse_memory(text)).unwrap_or(0)
 }
 
 /// Those who go by what runs.
@@ -73,10 +89,12 @@ pub(crate) struct Observers {
 
 impl Observers {
     /// `start`: number of this start of the agent.
-    pub(crate) fn begin(host: Arc<Host>, start: u64, groups: Groups) -> Observers {
+    pub(crate) fn begin(host: Arc<Host>, start: u64) -> Observers {
+        let groups = Groups::new(host.groups.clone());
         let running = watch::Sender::new(None);
         let (telling, isolation) = watch::channel(groups.to_string());
-        let separating = isolation::keep(groups, running.subscribe(), telling);
+        let separating =
+            isolation::keep(groups, host.nodes_dir.clone(), running.subscribe(), telling);
         let measuring = metrics::keep(host, start, running.subscribe());
         let tasks = [OwnTask::spawn(separating), OwnTask::spawn(measuring)];
         Observers { running, isolation, _tasks: tasks }
@@ -118,20 +136,21 @@ mod tests {
 
     #[test]
     fn an_instance_has_the_sum_of_its_nodes() {
-        let check = |nodes: &[(&str, &str)], maxmemory: Option<u64>, is_settled: bool| {
+        let check = |nodes: &[(&str, &str)], promised_mb: u64, expect: (bool, bool)| {
             let mut running = Running::default();
             for (number, (bound, phase)) in (1..).zip(nodes) {
                 let (order, report) = node(number, bound, phase);
                 running.add_node(Some(&order), &report);
             }
             let share = &running.instances["shop"];
-            assert_eq!((share.maxmemory, share.is_settled), (maxmemory, is_settled), "{nodes:?}");
+            assert_eq!(share.promised_bytes >> 20, promised_mb, "{nodes:?}");
+            assert_eq!((share.is_limited, share.is_loading), expect, "{nodes:?}");
             assert_eq!(share.processes.len(), nodes.len());
         };
-        check(&[("1gb", "ready"), ("512mb", "ready")], Some(3 << 29), true);
-        check(&[("1gb", "ready"), ("0", "ready")], None, true);
-        check(&[("1gb", "ready"), ("1gb", "syncing")], Some(2 << 30), false);
-        check(&[("1gb", "waiting")], Some(1 << 30), false);
+        check(&[("1gb", "ready"), ("512mb", "ready")], 2016, (true, false));
+        check(&[("1gb", "ready"), ("0", "ready")], 1344, (false, false));
+        check(&[("1gb", "ready"), ("1gb", "syncing")], 2656, (true, true));
+        check(&[("1gb", "waiting")], 1328, (true, true));
     }
 
     #[test]

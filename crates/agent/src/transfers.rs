@@ -187,7 +187,7 @@ impl Owner {
     async fn work(&mut self) -> Result<(), String> {
         let dir = self.host.host_dir.as_os_str();
         let args = [OsStr::new(TRANSFER), OsStr::new("--dir"), dir];
-        let started = Process::start(&self.host, &args);
+        let started = Process::start(&self.host, &args, None);
         let mut worker = started.map_err(|error| format!("cannot start it: {error}"))?;
         let mut told = None;
         loop {
@@ -247,7 +247,12 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn start(host: &Host, args: &[&OsStr]) -> io::Result<Process> {
+    /// `instance`: whose control group the process runs in; `None` for the worker.
+    pub(crate) fn start(
+        host: &Host,
+        args: &[&OsStr],
+        instance: Option<&str>,
+    ) -> io::Result<Process> {
         let log = host.transfer_log.clone();
         let errors = OpenOptions::new().create(true).append(true).open(&log)?;
         let mut child = Command::new(&host.binary)
@@ -257,6 +262,9 @@ impl Process {
             .stderr(errors)
             .kill_on_drop(true)
             .spawn()?;
+        if let Some(pid) = child.id() {
+            host.groups.admit(pid, instance);
+        }
         let (input, output) = (child.stdin.take(), child.stdout.take());
         let lines = BufReader::new(output.expect("it is a pipe")).lines();
         Ok(Process { child, input, lines, log })
@@ -312,8 +320,9 @@ impl Seeding {
         };
         let begun = JobState { id: 0, percent: 0, doing: "begins".to_owned(), result: None };
         let (telling, state) = watch::channel(begun);
+        let instance = order.instance.clone();
         let task = async move {
-            if let Err(why) = lay_out(&host, &job, &telling).await {
+            if let Err(why) = lay_out(&host, &instance, &job, &telling).await {
                 telling.send_modify(|state| state.result = Some(JobResult::Failed(why)));
             }
         };
@@ -349,10 +358,12 @@ pub(crate) enum Seeded {
 /// Does the job, and returns when its result was told.
 async fn lay_out(
     host: &Host,
+    instance: &str,
     job: &JobOrder,
     telling: &watch::Sender<JobState>,
 ) -> Result<(), String> {
-    let started = Process::start(host, &[OsStr::new(TRANSFER), OsStr::new("--job")]);
+    let started =
+        Process::start(host, &[OsStr::new(TRANSFER), OsStr::new("--job")], Some(instance));
     let mut process = started.map_err(|error| format!("cannot start it: {error}"))?;
     if process.say(job).await.is_err() {
         return Err(process.why().await);
@@ -395,6 +406,7 @@ mod tests {
             ports: crate::ports::Ports::default(),
             patience: Patience::default(),
             certificates: None,
+            groups: crate::isolation::Root::open(false),
             client: Arc::new(Client::new(Vec::new(), CLUSTER, "")),
             board: Arc::default(),
             urgent: Notify::new(),

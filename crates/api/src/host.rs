@@ -255,6 +255,11 @@ pub struct LastExit {
     pub is_unexpected: bool,
 }
 
+impl LastExit {
+    /// The `how` of a process that the OOM killer has ended. Config servers of all versions quote these words.
+    pub const OUT_OF_MEMORY: &str = "was killed by Linux, because it ran out of memory (signal 9)";
+}
+
 impl std::fmt::Display for LastExit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} {}", self.process, self.how)

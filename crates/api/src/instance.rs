@@ -314,6 +314,9 @@ pub struct InstanceSummary {
     /// Only in the answer to an import: the ID of its operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<u64>,
+    /// The consequences of the new instance, such as a host with too little memory.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Body of `POST /v1/instances/{name}/failover`: moves the master without loss. Answered when it is done, or given up: then the old master goes on.

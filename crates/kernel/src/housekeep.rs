@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base::UnixMs;
 use net::Token;
+use protocol::memory::ClientBound;
 use tracing::warn;
 
 use crate::client::Session;
@@ -115,6 +116,7 @@ impl Executor {
                 self.node.front.net.trim(token);
             }
             self.bound_output(token);
+            self.measure_large(token);
         }
     }
 
@@ -135,57 +137,82 @@ impl Executor {
         now.0.saturating_sub(since.0) > LEAVING_MS_MAX
     }
 
-    /// Notes what a client uses now, when `maxmemory-clients` wants to know.
+    /// Notes what a client uses now, if `maxmemory-clients` counts each buffer.
     pub(crate) fn measure(&mut self, token: Token) {
-        if self.node.env.config.settings().maxmemory_clients == 0 {
-            return;
+        if self.node.env.config.settings().measures_all_clients {
+            self.measure_large(token);
         }
-        let Some(session) =
-            self.node.front.clients.get(token).filter(|session| !session.is_proxied)
-        else {
-            return;
-        };
-        let bytes = client_list::memory_bytes(session, &self.node.front.net) as u64;
-        self.node.front.clients.note_bytes(token, bytes);
+    }
+
+    /// Notes what a client uses now. `maxmemory-clients auto` needs only the calls for clients with large buffers.
+    pub(crate) fn measure_large(&mut self, token: Token) {
+        if self.node.env.config.settings().maxmemory_clients > 0
+            && let Some(session) = self.node.front.clients.get(token)
+        {
+            let bytes = self.counted_bytes(session);
+            self.node.front.clients.note_bytes(token, bytes);
+        }
+    }
+
+    fn counted_bytes(&self, session: &Session) -> u64 {
+        let bytes = || client_list::memory_bytes(session, &self.node.front.net) as u64;
+        match self.node.env.config.settings().client_bound {
+            None if !session.is_proxied => bytes(),
+            Some(_) if may_be_closed(session) => ClientBound::counted(bytes()),
+            None | Some(_) => 0,
+        }
     }
 
     /// Closes clients if those that have been measured exceed `maxmemory-clients`.
     pub(crate) fn bound_measured(&mut self) {
         let bound = self.node.env.config.settings().maxmemory_clients;
         let is_due = self.node.front.clients.is_measure_due();
-        if bound > 0 && (is_due || self.node.front.clients.noted_bytes() > bound) {
+        if bound > 0 && (is_due || self.is_beyond(bound)) {
             self.bound_clients();
         }
     }
 
+    fn is_beyond(&self, bound: u64) -> bool {
+        let excess = self.node.front.clients.noted_bytes().saturating_sub(bound);
+        // With `auto`, an excess that was allowed is checked again only at the next beat.
+        excess > 0
+            && (self.node.env.config.settings().measures_all_clients
+                || excess > self.node.eviction.clients_that_stay)
+    }
+
+    /// The beat's check of `maxmemory-clients`. With `auto` it walks over the clients only while some are large.
+    pub(crate) fn check_clients(&mut self) {
+        let settings = self.node.env.config.settings();
+        if settings.measures_all_clients
+            || self.node.front.clients.noted_bytes() > settings.maxmemory_clients
+        {
+            self.bound_clients();
+        } else {
+            self.node.eviction.clients_that_stay = 0;
+        }
+    }
+
     /// `maxmemory-clients`: closes the clients that use most, until the others fit.
-    pub(crate) fn bound_clients(&mut self) {
-        let bound = self.node.env.config.settings().maxmemory_clients;
+    fn bound_clients(&mut self) {
+        let settings = self.node.env.config.settings();
+        let (bound, auto) = (settings.maxmemory_clients, settings.client_bound);
         if bound == 0 {
             return;
         }
-        let net = &self.node.front.net;
         let measured: Vec<(u64, Token, bool)> = (self.node.front.clients.iter())
-            .filter(|session| !session.is_proxied)
-            .map(|session| {
-                let bytes = client_list::memory_bytes(session, net) as u64;
-                let may_go = !(session.no_evict
-                    || session.is_internal
-                    || session.is_replica()
-                    || session.is_master
-                    || session.is_monitor);
-                (bytes, session.token, may_go)
-            })
+            .map(|session| (self.counted_bytes(session), session.token, may_be_closed(session)))
             .collect();
         for (bytes, token, _) in &measured {
             self.node.front.clients.note_bytes(*token, *bytes);
         }
-        let mut largest: Vec<(u64, Token)> =
-            measured.into_iter().filter(|(.., may_go)| *may_go).map(|(b, t, _)| (b, t)).collect();
+        let closable = measured.into_iter().filter(|(bytes, _, may_go)| *may_go && *bytes > 0);
+        let mut largest = Vec::from_iter(closable.map(|(bytes, token, _)| (bytes, token)));
         largest.sort_unstable();
-        while self.node.front.clients.noted_bytes() > bound
-            && let Some((bytes, token)) = largest.pop()
-        {
+        while let Some((bytes, token)) = largest.pop() {
+            let sum = self.node.front.clients.noted_bytes();
+            if !auto.map_or(sum > bound, |auto| auto.is_exceeded(sum, bytes)) {
+                break;
+            }
             warn!(bytes, "client closed: all clients together exceed maxmemory-clients");
             self.node.env.counters.evicted_clients += 1;
             self.node.front.disconnect(&mut self.keys, token);
@@ -236,6 +263,16 @@ impl Executor {
             self.node.front.disconnect(&mut self.keys, token);
         }
     }
+}
+
+/// `maxmemory-clients` spares the links of the cluster, of proxies and of replication.
+fn may_be_closed(session: &Session) -> bool {
+    !(session.no_evict
+        || session.is_proxied
+        || session.is_internal
+        || session.is_replica()
+        || session.is_master
+        || session.is_monitor)
 }
 
 /// `timeout` closes clients that neither wait for something nor belong to the cluster or to a proxy.

@@ -11,6 +11,9 @@ const REQUEST_BYTES_MAX: usize = 1 << 30;
 /// The same for what a master says, or what Redis has left in a file: it was accepted there (bytes).
 pub(crate) const MASTER_BULK_BYTES_MAX: usize = 2 << 30;
 
+/// The highest [`Limits::output_per_turn`].
+const OUTPUT_PER_TURN: usize = 16 << 20;
+
 /// See [`Limits::client_time`].
 const CLIENT_TIME_MAX: Duration = Duration::from_micros(250);
 
@@ -66,6 +69,9 @@ pub struct Limits {
     pub output_replica: OutputLimit,
     /// Bytes of data above which keys are evicted or growing writes refused; 0: unbounded.
     pub maxmemory: u64,
+    /// Bytes of replies to one client per turn. A long pipeline of large values must not make other clients wait, or
+    /// exceed `maxmemory-clients auto` before that is checked.
+    pub output_per_turn: usize,
     /// Periodic work a second (`hz`).
     pub hz: u32,
     pub databases: u16,
@@ -114,6 +120,9 @@ impl Limits {
             output_pubsub: OutputLimit::of(settings.output_limits.pubsub),
             output_replica: OutputLimit::of(settings.output_limits.replica),
             maxmemory: settings.maxmemory,
+            output_per_turn: settings.client_bound.map_or(OUTPUT_PER_TURN, |bound| {
+                OUTPUT_PER_TURN.min(usize::try_from(bound.all_bytes / 2).unwrap_or(usize::MAX))
+            }),
             hz: settings.hz,
             databases: settings.databases,
             latency_threshold,

@@ -92,6 +92,8 @@ pub struct Node {
     pub(crate) departure: Departure,
     pub(crate) eviction: Eviction,
     pub(crate) defrag: Defrag,
+    /// The last `maxmemory` of which the log says that the host cannot give it.
+    warned_maxmemory: u64,
     /// Which keys are used most, and which are largest.
     pub(crate) top_keys: TopKeys,
     pub(crate) searches: Searches,
@@ -136,6 +138,7 @@ impl Node {
             departure: Departure::default(),
             eviction: Eviction::default(),
             defrag: Defrag::default(),
+            warned_maxmemory: 0,
             top_keys: TopKeys::default(),
             searches: Searches::default(),
             removals: Removals::default(),
@@ -207,6 +210,15 @@ impl Node {
             log.set_policy(settings.appendfsync.policy());
             log.set_retention(settings.retention);
             log.set_margin(settings.disk_margin);
+        }
+        if let Some(shortage) = crate::process::memory_shortage(settings.maxmemory)
+            && std::mem::replace(&mut self.warned_maxmemory, settings.maxmemory)
+                != settings.maxmemory
+        {
+            tracing::warn!("this host {shortage}");
+        }
+        if self.env.config.get("disable-thp") == Some("yes") {
+            crate::process::disable_huge_pages();
         }
         self.env.limits = Limits::of(settings);
         self.scripts.configure(SandboxOptions {

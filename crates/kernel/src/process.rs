@@ -51,6 +51,19 @@ pub(crate) fn system_bytes() -> u64 {
     *BYTES.get_or_init(|| machine::memory().map_or(0, |memory| memory.total_bytes))
 }
 
+/// The warning for a `maxmemory` that the machine or the container cannot give.
+pub(crate) fn memory_shortage(maxmemory: u64) -> Option<String> {
+    let promised = (maxmemory > 0).then(|| protocol::memory::promised_bytes(maxmemory))?;
+    protocol::memory::shortage(promised, system_bytes())
+}
+
+/// `disable-thp`. The allocator's pages are not the node's to advise, so the whole process does without huge pages.
+pub(crate) fn disable_huge_pages() {
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::debug!(%error, "transparent huge pages stay as they are");
+    }
+}
+
 /// The meaning of `io-threads auto`: half of the cores that affinity and cgroup allow. The log, replication and Linux need the rest.
 pub(crate) fn auto_io_threads() -> usize {
     static CORES: OnceLock<usize> = OnceLock::new();

@@ -11,6 +11,7 @@
 //! - No reply leaves while a proxy may still answer from its cache with a value that has changed.
 //! - Nothing in a turn waits, except `accept` for something to do.
 
+mod backlog;
 mod long_request;
 mod parts;
 
@@ -52,9 +53,6 @@ const LOG_PATIENCE: Duration = Duration::from_millis(2);
 const TURNS_OPEN_MAX: u32 = 8;
 const OPEN_BYTES_MAX: usize = 16 << 10;
 
-/// Bytes of replies to one client per turn: who asks for large values by the thousand must not make the others wait.
-const OUTPUT_PER_TURN: usize = 16 << 20;
-
 /// As [`Limits::client_time`], while nobody waits. A pipeline of cheap commands then runs in one turn: a cut costs a write to its socket, a
 /// batch of the log, and some requests that are parsed twice.
 const CLIENT_TIME_ALONE_MAX: Duration = Duration::from_millis(2);
@@ -87,6 +85,8 @@ pub struct Executor {
     held: Vec<Token>,
     /// Clients whose next command waits until a key has been moved to another server.
     held_for_keys: Vec<Token>,
+    /// Links of proxies that wait until their replies are sent.
+    held_for_output: Vec<Token>,
     batch: Batch,
     scratch: Vec<u8>,
     /// Turns in a row that have left their effects in the open batch of the log.
@@ -125,6 +125,7 @@ impl Executor {
             has_short_requests: false,
             held: Vec::new(),
             held_for_keys: Vec::new(),
+            held_for_output: Vec::new(),
             batch: Batch::default(),
             scratch: Vec::new(),
             turns_open: 0,
@@ -179,10 +180,13 @@ impl Executor {
         if !self.node.front.ready.is_empty() || !self.deferred.is_empty() {
             Duration::ZERO
         } else if self.keys.is_log_behind() {
-            LOG_PATIENCE
+            // Writers may wait for a checkpoint.
+            LOG_PATIENCE.min(self.node.checkpointer.patience())
         } else if is_cleaning_up || self.has_more_to_say() || self.keys.waits_for_log {
             // The last: the log has caught up since the turn began, and commands are still held for it.
             Duration::ZERO
+        } else if !self.held_for_output.is_empty() {
+            backlog::PATIENCE
         } else {
             let tick = monotonic_clock();
             let now = self.node.env.clock.at(tick);
@@ -389,7 +393,7 @@ impl Executor {
             let token = batch.inputs[at].token;
             self.node.front.touch(token);
             let mut ran = Counts::default();
-            let after = match self.keys.is_abandoned() {
+            let mut after = match self.keys.is_abandoned() {
                 true => After::Stop,
                 false => self.execute_input(&mut batch, at, &mut ran),
             };
@@ -405,7 +409,10 @@ impl Executor {
             // Not only when the replies of the turn leave: who asks later in this turn shall not meet it any more.
             if self.node.front.net.output_pending(token) > OUTPUT_BOUND_MIN {
                 self.bound_output(token);
-                self.measure(token);
+                self.measure_large(token);
+                if after == After::Next && self.is_backed_up(token) {
+                    after = After::Yield;
+                }
             }
             if self.node.follower.is_master_link(token) {
                 let (parts, mut around) = self.node.split(&mut self.keys);
@@ -424,7 +431,7 @@ impl Executor {
                 }
                 After::Yield => {
                     self.restart_parser(token);
-                    self.defer(token);
+                    self.postpone(token);
                 }
                 After::Held | After::HeldForKey => {
                     self.restart_parser(token);
@@ -450,7 +457,8 @@ impl Executor {
         if batch.inputs[at].is_one_long_request() && !self.node.follower.is_master_link(token) {
             return self.execute_long(batch, at, ran);
         }
-        let pending = self.node.front.net.output_pending(token);
+        let output_max =
+            self.node.front.net.output_pending(token) + self.node.env.limits.output_per_turn;
         let began = self.node.env.tick;
         let mut looked = began;
         let mut after = After::Next;
@@ -471,7 +479,7 @@ impl Executor {
             if index + 1 == requests.end {
                 break;
             }
-            if self.node.front.net.output_pending(token) > pending + OUTPUT_PER_TURN
+            if self.node.front.net.output_pending(token) > output_max
                 || self.is_time_up(token, began, &mut looked)
             {
                 // What is parsed and does not run is parsed again.
@@ -527,7 +535,7 @@ impl Executor {
                         .parts(token)
                         .map_or(0, |(parser, _)| parser.expected());
                     self.node.front.net.allow_input(token, length + PARTIAL_BYTES_MORE, expected);
-                    self.measure(token);
+                    self.measure_large(token);
                 }
                 self.let_go_if_ended(token);
             }
@@ -683,6 +691,9 @@ impl Executor {
             let held = std::mem::take(&mut self.held);
             self.release_held(&held);
         }
+        if !self.held_for_output.is_empty() {
+            self.release_drained();
+        }
         self.end_migrations();
         if self.node.env.counters.turns.is_multiple_of(TURNS_PER_STEP) {
             self.keys.housekeep();
@@ -709,7 +720,7 @@ impl Executor {
             self.node.front.failed_handshakes.tell(monotonic_clock());
             self.node.front.web_requests.tell(monotonic_clock());
             self.node.front.note_refused(&mut self.node.env);
-            self.bound_clients();
+            self.check_clients();
             self.node.front.bound_tracking(&mut self.node.env, self.keys.rng());
             self.keep_lead();
             self.begin_expiry_cycle();

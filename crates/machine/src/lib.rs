@@ -3,6 +3,8 @@
 //! /proc describes the whole machine. The limits of a container or a systemd unit are in its control groups, of version 1 or 2.
 //! Each call reads the files again, because limits can change while a container runs.
 
+pub mod budget;
+
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
@@ -12,6 +14,10 @@ use base::number::parse_proc_bytes;
 pub const GROUPS: &str = "/sys/fs/cgroup";
 /// Begins the name of the group that an agent makes for an instance. Such a group does not limit the host.
 pub const INSTANCE_GROUP: &str = "instance-";
+/// The group of the process that archives the logs of all instances. It does not limit the host either.
+pub const WORKER_GROUP: &str = "transfer-worker";
+/// The group of the agent and of a config server.
+pub const AGENT_GROUP: &str = "agent";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Memory {
@@ -32,6 +38,18 @@ pub struct CpuShare {
 /// The memory under the tightest limit. `None`: there is no /proc.
 pub fn memory() -> Option<Memory> {
     Files(&read).memory()
+}
+
+/// How many processes Linux has killed for lack of memory: in the unit or the container, or else on the machine.
+pub fn oom_kills() -> Option<u64> {
+    Files(&read).oom_kills()
+}
+
+/// The folder of the group of an instance, if the caller is the worker of an agent that has such groups.
+pub fn group_of_instance(name: &str) -> Option<PathBuf> {
+    let membership = read(Path::new("/proc/self/cgroup"));
+    let own = Path::new(GROUPS).join(membership.lines().find_map(|it| it.strip_prefix("0::/"))?);
+    own.ends_with(WORKER_GROUP).then(|| own.with_file_name(format!("{INSTANCE_GROUP}{name}")))
 }
 
 /// `None`: Pollux may use all `machine_cores`.
@@ -87,6 +105,14 @@ impl Files<'_> {
         Some(Memory { total_bytes, available_bytes: total_bytes.saturating_sub(needed) })
     }
 
+    /// In version 2, `memory.events` includes the groups below.
+    fn oom_kills(&self) -> Option<u64> {
+        let groups = self.groups("memory").into_iter().filter(|it| !it.ends_with(AGENT_GROUP));
+        let files =
+            groups.flat_map(|it| ["memory.events", "memory.oom_control"].map(|name| it.join(name)));
+        files.chain(["/proc/vmstat".into()]).find_map(|file| field(&self.0(&file), "oom_kill"))
+    }
+
     fn cpu_share(&self, machine_cores: u64, is_container: bool) -> Option<CpuShare> {
         let groups = self.groups("cpu");
         let with_quota = groups.iter().filter_map(|group| {
@@ -134,10 +160,9 @@ impl Files<'_> {
             else {
                 continue;
             };
-            let is_instance =
-                own.rsplit('/').next().is_some_and(|it| it.starts_with(INSTANCE_GROUP));
-            let groups =
-                Path::new(own.trim_start_matches('/')).ancestors().skip(is_instance.into());
+            let name = own.rsplit('/').next().unwrap_or_default();
+            let is_part = name.starts_with(INSTANCE_GROUP) || name == WORKER_GROUP;
+            let groups = Path::new(own.trim_start_matches('/')).ancestors().skip(is_part.into());
             folders.extend(groups.map(|group| Path::new(GROUPS).join(mount).join(group)));
         }
         folders
@@ -150,7 +175,7 @@ impl Files<'_> {
 }
 
 /// The number in a line such as `inactive_file 5678`.
-fn field(text: &str, name: &str) -> Option<u64> {
+pub fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
@@ -167,6 +192,10 @@ mod tests {
         ("a/memory.stat", "shmem 50\ninactive_file 100\nactive_file 300"),
         ("a/cpu.max", "150000 100000\n"),
         ("a/cpu.stat", "usage_usec 7"),
+        ("a/memory.events", "oom 5\noom_kill 3\noom_group_kill 0"),
+        ("a/agent/memory.events", "oom_kill 0"),
+        ("memory/memory.oom_control", "oom_kill_disable 0\noom_kill 2"),
+        ("/proc/vmstat", "oom_kill 8"),
         ("a/b/memory.max", "max"),
         ("a/b/memory.current", "10"),
         ("a/b/cpu.max", "max 100000"),
@@ -206,6 +235,14 @@ mod tests {
         ] {
             let expected = Some(Memory { total_bytes, available_bytes });
             assert_eq!(Files(&system(membership)).memory(), expected, "{membership}");
+        }
+    }
+
+    #[test]
+    fn kills_are_counted_in_the_group_that_has_all_instances() {
+        for (membership, kills) in [("0::/a/agent", 3), ("4:memory:/docker/unseen", 2), ("0::/", 8)]
+        {
+            assert_eq!(Files(&system(membership)).oom_kills(), Some(kills), "{membership}");
         }
     }
 

@@ -114,6 +114,8 @@ capabilities! {
     MigrationLogin = "migration-login", [];
     /// The Raft command for an event that has the time of its removal of keys.
     RemovalTime = "removal-time", [];
+    /// The value `auto` of `maxmemory-clients`.
+    ClientBound = "client-bound", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -17,6 +17,7 @@ mod capability;
 pub mod client;
 pub mod global;
 pub mod handshake;
+pub mod memory;
 pub mod message;
 pub mod parameters;
 pub mod proxied;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use acl::Acl;
 use base::{ProxyId, RedisVersion};
 use net::{Backend, Pace};
+use protocol::memory::ClientBound;
 use protocol::message::ProxyOrder;
 use protocol::parameters::{self, Values};
 
@@ -53,6 +54,8 @@ pub(crate) struct Settings {
     pub(crate) request_bytes_max: usize,
     pub(crate) replies: OutputLimit,
     pub(crate) messages: OutputLimit,
+    /// `maxmemory-clients auto`, for each worker.
+    pub(crate) client_bound: Option<ClientBound>,
     pub(crate) keepalive: Duration,
     pub(crate) backlog: u32,
     pub(crate) cross_slot: CrossSlot,
@@ -180,6 +183,7 @@ impl Settings {
             request_bytes_max: values.number("client-query-buffer-limit"),
             replies,
             messages,
+            client_bound: values.client_bound(),
             keepalive: Duration::from_secs(values.number("tcp-keepalive")),
             backlog: values.number("tcp-backlog"),
             cross_slot: match values.text(parameters::CROSS_SLOT_TRANSACTIONS) {

@@ -37,6 +37,6 @@ impl Agreed {
     }
 }
 
-fn warn(consequences: &[String]) {
+pub(super) fn warn(consequences: &[String]) {
     consequences.iter().for_each(|text| say(format_args!("warning: {text}")));
 }

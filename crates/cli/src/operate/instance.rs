@@ -104,6 +104,7 @@ async fn create(args: args::Create) -> Result<()> {
     let client = connect(&args.at.dir)?;
     let made =
         client.create_instance(&request).await.map_err(|error| unreachable(&args.at.dir, error))?;
+    super::consequences::warn(&made.warnings);
     let nodes: Vec<String> = made.nodes.iter().map(ToString::to_string).collect();
     let nodes = match nodes.len() {
         0..=NODES_NAMED_MAX => nodes.join(", "),

@@ -332,7 +332,10 @@ impl Site {
         let deadline = Instant::now() + CONFIG_READY;
         loop {
             match self.client.create_instance(&request).await {
-                Ok(_) => break,
+                Ok(made) => {
+                    made.warnings.iter().for_each(|text| say(format_args!("  warning: {text}")));
+                    break;
+                }
                 Err(error) if error.code() == Some(ErrorCode::Exists) => break,
                 // The agent may not have reported yet, or the leader may be about to change.
                 Err(error) if Instant::now() > deadline => {

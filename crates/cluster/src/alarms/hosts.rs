@@ -1,6 +1,7 @@
 //! Signs of hosts, their disks and clocks, of certificates, and of the config servers.
 
 use api::{DiskRoom, HostStatus, HostWord, NodeState, majority};
+use protocol::memory::shortage;
 
 use super::facts::Facts;
 use super::load::percent;
@@ -8,6 +9,7 @@ use super::scene::{Scene, TOLD_MS};
 use super::sign::{Sign, number};
 use crate::certificates::rotation::{self, Ending};
 use crate::hosts::{clocks, silent};
+use crate::instances::consequences::memory;
 
 /// A disk works again when it has not failed for this long, ms.
 const FAILED_MS: u64 = 60_000;
@@ -100,6 +102,17 @@ pub(super) fn host_memory(scene: &Scene<'_>) -> Vec<Sign> {
             format!("{share} % of the memory of host {} are left for programs", host.name);
         let is_low = whole > 0.0 && scene.bound.is_near(free);
         is_low.then(|| Sign::of_host(&host.name, message).with(free))
+    };
+    alive(scene).filter_map(sign).collect()
+}
+
+pub(super) fn memory_overbooked(scene: &Scene<'_>) -> Vec<Sign> {
+    let Facts { desired, observed, now, .. } = *scene.facts;
+    let promises = memory::promises(desired, observed, now);
+    let sign = |HostStatus { name, .. }: &HostStatus| {
+        let whole = scene.facts.figure(&format!("host/{name}"), "host_memory_bytes");
+        let found = shortage(*promises.get(name.as_str())?, whole as u64)?;
+        Some(Sign::of_host(name, format!("host {name} {found}")))
     };
     alive(scene).filter_map(sign).collect()
 }

@@ -5,6 +5,7 @@ use api::{
     ShardStatus, StateWord,
 };
 use base::{NodeId, ShardId};
+use protocol::message::SyncState;
 
 use super::facts::Facts;
 use super::scene::{Scene, TOLD_MS, of_node, of_shard};
@@ -88,7 +89,7 @@ pub(super) fn node_down(scene: &Scene<'_>) -> Vec<Sign> {
 }
 
 pub(super) fn node_ended(scene: &Scene<'_>) -> Vec<Sign> {
-    let Facts { desired, observed, now, .. } = *scene.facts;
+    let Facts { desired, now, .. } = *scene.facts;
     // Also a failover whose alarm is over: the end may have been heard of later.
     let is_told = |node: NodeId, ends: &Ends| {
         desired.events.iter().filter(|event| event.kind == EventKind::Failover).any(|event| {
@@ -98,20 +99,31 @@ pub(super) fn node_ended(scene: &Scene<'_>) -> Vec<Sign> {
                 && distance.is_some_and(|ms| ms < MOVED_MS)
         })
     };
+    ended(scene, |node, ends| !ends.is_out_of_memory() && !node.is_some_and(|it| is_told(it, ends)))
+}
+
+pub(super) fn out_of_memory(scene: &Scene<'_>) -> Vec<Sign> {
+    ended(scene, |_, ends| ends.is_out_of_memory())
+}
+
+/// A sign for each node, and each proxy (`None`), whose newest end is meant.
+fn ended(scene: &Scene<'_>, is_meant: impl Fn(Option<NodeId>, &Ends) -> bool) -> Vec<Sign> {
+    let Facts { observed, now, .. } = *scene.facts;
     let of_ends = |ends: &Ends, sign: Sign| {
         let is_stale = ends.age_ms(now).is_some_and(|ms| ms > NEWS_MS);
         Sign { occasion: ends.occasion(), is_stale, ..sign }
     };
     let of_nodes = scene.nodes().filter_map(|(instance, shard, node)| {
         let ends = &observed.nodes.get(&node.id)?.ends;
-        let how = ends.newest().filter(|_| !is_told(node.id, ends))?;
+        let how = ends.newest().filter(|_| is_meant(Some(node.id), ends))?;
         let NodeStatus { id, host, role, .. } = node;
         let message = format!("the process of {role} {id} on host {host} has ended: {how}");
         Some(of_ends(ends, of_node(instance, shard, node, message)))
     });
     let of_proxies = scene.proxies().filter_map(|(instance, proxy)| {
         let ends = &observed.proxies.get(&proxy.id)?.ends;
-        let (id, host, how) = (proxy.id, &proxy.host, ends.newest()?);
+        let (id, host, how) =
+            (proxy.id, &proxy.host, ends.newest().filter(|_| is_meant(None, ends))?);
         let message = format!("the process of {id} on host {host} has ended: {how}");
         Some(of_ends(ends, of_proxy(instance, proxy, message)))
     });
@@ -158,6 +170,20 @@ pub(super) fn replica_lags(scene: &Scene<'_>) -> Vec<Sign> {
 
 /// A master says something ten times a second. Where packets get lost, a connection ends only after a minute.
 const SILENT_MS: u64 = 2_000;
+/// A full sync without progress for this long counts as stalled.
+const STALLED_MS: u64 = 5_000;
+
+/// Why a full sync does not advance. `silent_ms`: the time since the master has sent anything.
+fn why_stalled(sync: &SyncState, silent_ms: u64) -> Option<String> {
+    let still_ms = match sync.stage.as_str() {
+        // These stages do not need the master.
+        "verifying" | "loading" => 0,
+        // The master advances with the syncs of other replicas.
+        "waiting" => silent_ms,
+        _ => sync.still_ms,
+    };
+    (still_ms >= STALLED_MS).then(|| format!("its full sync has stalled ({})", sync.stage))
+}
 
 /// Why a replica that works does not reach its master, which works as well.
 fn why_cut_off(scene: &Scene<'_>, node: &NodeStatus) -> Option<String> {
@@ -169,6 +195,8 @@ fn why_cut_off(scene: &Scene<'_>, node: &NodeStatus) -> Option<String> {
     let why = if link.up {
         let is_silent = link.silent_ms? >= SILENT_MS;
         is_silent.then(|| "it is connected, and hears nothing".to_owned())?
+    } else if let (None, Some(sync)) = (&link.why_down, &state.sync) {
+        why_stalled(sync, link.silent_ms.unwrap_or(0))?
     } else {
         link.why_down.clone().unwrap_or_else(|| "its link is down".to_owned())
     };

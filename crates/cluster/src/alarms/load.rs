@@ -1,6 +1,6 @@
 //! Signs of load: what clients do, and what is left of memory, connections and time. They rest on the figures that processes count.
 
-use api::{InstanceStatus, NodeStatus, ProxyWord, ShardStatus, StateWord};
+use api::{InstanceStatus, NodePhase, NodeStatus, ProxyWord, ShardStatus, StateWord};
 use base::text::size;
 
 use super::facts::{Facts, REFUSALS_TOTAL};
@@ -161,6 +161,30 @@ pub(super) fn eviction(scene: &Scene<'_>) -> Vec<Sign> {
         unknown_of_shard(scene.facts, instance, shard).or(seen)
     };
     scene.shards().filter_map(sign).collect()
+}
+
+/// The program, the tail of the log and the allocator's spare pages stay below this.
+const WASTED_BYTES_MIN: f64 = (96 << 20) as f64;
+
+pub(super) fn memory_wasted(scene: &Scene<'_>) -> Vec<Sign> {
+    let Facts { desired, observed, now, .. } = *scene.facts;
+    let sign = |(instance, shard, node): (&InstanceStatus, &ShardStatus, &NodeStatus)| {
+        let state = observed.live_state(desired, node.id, now)?;
+        let (id, host) = (node.id.to_string(), &node.host);
+        let [resident, used] = ["memory_resident_bytes", "memory_used_bytes"]
+            .map(|name| scene.facts.figure(&id, name));
+        let share = percent(resident - used, used);
+        let (held, data) = (size(resident), size(used));
+        let message = format!(
+            "{id} on host {host} holds {held} of memory for {data} of data: fragmentation wastes the rest"
+        );
+        let sign = of_node(instance, shard, node, message).with(share);
+        // A checkpoint keeps old values, and a full sync a second copy.
+        let has_copies = state.checkpoint_percent.is_some() || state.phase != NodePhase::Ready;
+        let is_wasteful = resident - used >= WASTED_BYTES_MIN && scene.bound.is_near(share);
+        is_wasteful.then(|| if has_copies { sign.unknown() } else { sign })
+    };
+    scene.nodes().filter_map(sign).collect()
 }
 
 pub(super) fn documents_failed(scene: &Scene<'_>) -> Vec<Sign> {

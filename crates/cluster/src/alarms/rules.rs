@@ -127,7 +127,7 @@ pub const RULES: &[Rule] = &[
         is_moment: true,
         about: "the process of a node or proxy has ended, and nobody had asked for that",
         means: "Its agent starts it again. A node takes up what it missed; clients of a proxy have lost their connections.",
-        advice: "Killed by signal 9 may mean that the host had no memory left: see the log of its kernel.",
+        advice: "The message says how it ended; its log says more.",
         excuse: Excuse::Stops,
         unless: &["node-restarts"],
         look: instances::node_ended,
@@ -159,7 +159,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "replica-cut-off",
         seconds: 3,
-        about: "a replica works and does not reach its master",
+        about: "a replica works and does not reach its master, or its full sync has stalled for 5 s",
         means: "It gets no writes, and cannot take over after a while.",
         advice: "See the network between the two hosts, and the firewall: nodes use any port.",
         excuse: Excuse::Stops,
@@ -238,6 +238,26 @@ pub const RULES: &[Rule] = &[
         means: "A cache works like that. If the keys are needed elsewhere, data is lost.",
         advice: "If it should keep all keys, give it more: `pollux instance set NAME maxmemory=4gb`.",
         look: load::eviction,
+        ..PLAIN
+    },
+    Rule {
+        name: "memory-wasted",
+        bound: Bound::AtLeast(50.0, "%"),
+        seconds: 20,
+        over_seconds: 30,
+        about: "a node holds {} more memory than it uses, and at least 96 MiB more",
+        means: "Deleted data has left half-empty pages. The host may run out of memory below maxmemory.",
+        advice: "Let the node defragment: `pollux instance set NAME activedefrag=yes`. If that is on, raise `active-defrag-cycle-min`.",
+        look: load::memory_wasted,
+        ..PLAIN
+    },
+    Rule {
+        name: "out-of-memory",
+        is_moment: true,
+        about: "Linux has killed a node or proxy, because its instance, container or host ran out of memory",
+        means: "Its agent starts it again. It is killed again if it needs as much memory.",
+        advice: "Set a maxmemory that fits the host: `pollux instance set NAME maxmemory=SIZE`. Or give the host or the container more memory.",
+        look: instances::out_of_memory,
         ..PLAIN
     },
     // --- clients
@@ -417,6 +437,15 @@ pub const RULES: &[Rule] = &[
         means: "The kernel may kill a node soon.",
         advice: "Lower maxmemory of instances there, raise the memory limit of a container, or move instances away: `pollux host drain HOST`.",
         look: hosts::host_memory,
+        ..OF_CLUSTER
+    },
+    Rule {
+        name: "memory-overbooked",
+        seconds: 2,
+        about: "the nodes of a host need more memory at their maxmemory than the host has",
+        means: "Linux may kill a node before it evicts a key or refuses a write.",
+        advice: "Lower maxmemory of instances there, raise the memory limit of a container, or move instances away: `pollux host drain HOST`.",
+        look: hosts::memory_overbooked,
         ..OF_CLUSTER
     },
     Rule {

@@ -52,6 +52,11 @@ impl Ends {
         (!self.at.is_empty()).then_some(self.how.as_str())
     }
 
+    /// Whether Linux has killed the newest process for lack of memory.
+    pub(crate) fn is_out_of_memory(&self) -> bool {
+        self.newest().is_some_and(|how| how.ends_with(LastExit::OUT_OF_MEMORY))
+    }
+
     /// How far the newest end is from something that happened `age_ms` ago, ms. `None`: an older end is nearer.
     pub(crate) fn newest_distance_ms(&self, age_ms: u64, now: Tick) -> Option<u64> {
         let distance = |at: &Tick| now.ms_since(*at).abs_diff(age_ms);

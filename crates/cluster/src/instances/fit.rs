@@ -320,6 +320,11 @@ impl Room {
         Room { bytes, final_bytes, policy: policy.to_ascii_lowercase() }
     }
 
+    /// `maxmemory` when all slots have moved; 0: no limit.
+    pub(super) fn final_maxmemory(&self) -> u64 {
+        if self.final_bytes == u64::MAX { 0 } else { self.final_bytes }
+    }
+
     fn is_tighter_than(&self, former: &Room) -> bool {
         self.bytes < former.bytes
             || self.final_bytes < former.final_bytes
@@ -583,7 +588,7 @@ fn consequence(excesses: &[Excess], room: &Room) -> String {
 }
 
 /// The first few of these texts, and how many more `things` there are.
-fn counted(mut texts: Vec<String>, things: &str) -> Vec<String> {
+pub(super) fn counted(mut texts: Vec<String>, things: &str) -> Vec<String> {
     let more = texts.len().saturating_sub(NAMED_MAX);
     texts.truncate(NAMED_MAX);
     texts.extend((more > 0).then(|| format!("likewise {more} more {things}")));

@@ -177,9 +177,9 @@ impl Plan<'_> {
         };
         // Without the parameter, the instance would have the value of older releases.
         if let Some(row) = find(known.as_bytes()).filter(|row| row.former.is_some())
-            && capability_of(known, row.default).is_none_or(|it| !lacking.has(it))
+            && capability_of(known, row.instance_default()).is_none_or(|it| !lacking.has(it))
         {
-            return self.set(known, row.default);
+            return self.set(known, row.instance_default());
         }
         // A restored instance has only the hash of `requirepass`, in the rules of the default user.
         let has_hash = |rules: &String| rules.split(' ').any(|rule| rule.starts_with('#'));

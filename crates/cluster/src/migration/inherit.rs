@@ -24,7 +24,12 @@ pub fn settings<'a>(
     let mut wanted = Wanted { by, ..Wanted::default() };
     for (name, value) in &survey.params {
         let Some(row) = index_of(name.as_bytes()).map(|index| &PARAMETERS[index]) else { continue };
-        let is_open = !instance.params.contains_key(row.name) && check_change(row.name).is_ok();
+        // A new instance stores some defaults, which no user has chosen.
+        let is_unset = |own: &String| {
+            row.former.is_some_and(|it| it != value) && own == row.instance_default()
+        };
+        let is_open =
+            instance.params.get(row.name).is_none_or(is_unset) && check_change(row.name).is_ok();
         match check_value(row.name, value, None) {
             _ if !is_open || value == row.default || row.is_without_effect() => {}
             Ok(value) => _ = wanted.set.insert(row.name.to_owned(), value),

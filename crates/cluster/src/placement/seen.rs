@@ -11,6 +11,7 @@ use crate::state::State;
 pub struct HostResources {
     pub disk_bytes: Option<u64>,
     pub disk_free_bytes: Option<u64>,
+    pub memory_bytes: Option<u64>,
     pub memory_free_bytes: Option<u64>,
 }
 
@@ -31,6 +32,7 @@ impl Resources {
         let measured = HostResources {
             disk_bytes: value("disk_bytes"),
             disk_free_bytes: free("disk_bytes", "disk_free_bytes"),
+            memory_bytes: value("host_memory_bytes"),
             memory_free_bytes: free("host_memory_bytes", "host_memory_available_bytes"),
         };
         self.0.insert(report.host.clone(), measured);

@@ -304,6 +304,7 @@ fn each_rule_has_a_case() {
     let others = [
         "node-ended",
         "node-restarts",
+        "out-of-memory",
         "source-lost",
         "clock-wrong",
         "certificate-ends",
@@ -546,6 +547,18 @@ fn a_node_that_ends_again_and_again_is_told_from_one_that_ended_once() {
         let raised = scene.step(&mut watch);
         assert!(raised.iter().all(|it| it == "node-restarts node-2"), "{second} s: {raised:?}");
     }
+}
+
+#[test]
+fn a_kill_by_linux_has_its_own_alarm() {
+    let mut scene = Scene::read(WELL);
+    let mut watch = Watch::new(scene.world.now);
+    assert!(scene.step(&mut watch).is_empty());
+    let seen = scene.world.observed.nodes.get_mut(&NodeId(2)).expect("it was seen");
+    let (process, how) = (ProcessId { pid: 20, started: 1 }, LastExit::OUT_OF_MEMORY.to_owned());
+    seen.last_exit = Some(LastExit { process, how, is_unexpected: true });
+    scene.pass(1000);
+    assert_eq!(scene.step(&mut watch), ["out-of-memory node-2"]);
 }
 
 #[test]

@@ -49,10 +49,10 @@ fn nodes_and_proxies_have_their_part_of_the_limits() {
     limit(&mut state, "shop", Some(spec("large", 6, 3))).expect("limited");
     let memory = (2 * GB).to_string();
     assert_eq!(shown(&of_node(&state, "shop")), [memory.as_str(), "334", "200"]);
-    assert_eq!(shown(&of_proxy(&state)), ["-", "500", "300"]);
+    assert_eq!(shown(&of_proxy(&state)), ["2147483648", "500", "300"]);
     assert!(state.instances["shop"].settings.version > version, "proxies look at the version");
     apply(&mut state, Command::SetProxies { name: "shop".into(), proxies: 4 }).expect("proxies");
-    assert_eq!(shown(&of_proxy(&state)), ["-", "250", "150"]);
+    assert_eq!(shown(&of_proxy(&state)), ["2147483648", "250", "150"]);
     limit(&mut state, "shop", None).expect("without limits");
     assert_eq!(shown(&of_node(&state, "shop")), ["-", "-", "-"]);
     assert!(limit(&mut state, "nobody", None).is_err());

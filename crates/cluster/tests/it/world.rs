@@ -23,6 +23,7 @@
 //!   node-1 ended 10                           as it was told to
 //!   node-2 runs 20 replica 3 ready at 3-500 lag 4 answered 9950
 //!   node-2 runs 20 replica 3 ready at 3-500 hears 40      the master's last word is so old, ms
+//!   node-2 runs 20 replica 3 syncing link-down full-sync receiving 300    the stage, and the ms since its last progress
 //!   node-1 runs 10 master 3 ready at 3-500 closed 2000    could not open its endpoint for so long, ms
 //!   node-2 runs 20 replica 3 ready at 3-500 was-closed 2000     the same, as master so long ago
 //!   proxies 2                                 it is of the cluster edition, and should have so many
@@ -398,6 +399,11 @@ fn see(desired: &State, observed: &mut Observed, id: NodeId, line: &str, now: Ti
             "was-closed" => was_closed_ms = Some(next().parse().expect("ms")),
             "lag" => link.lag_ms = next().parse().expect("ms"),
             "link-down" => link.up = false,
+            "full-sync" => {
+                let (stage, still_ms) = (next().to_owned(), next().parse().expect("ms"));
+                state.sync =
+                    Some(protocol::message::SyncState { stage, still_ms, ..Default::default() });
+            }
             "hears" => link.silent_ms = Some(next().parse().expect("ms")),
             "revision" => report.revision = next().parse().expect("revision"),
             "silent" => report.silent_ms = next().parse().expect("ms"),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::ApiError;
 use browser::{Browser, InstanceClient, RequestKind};
-use cluster::instances::consequences::{self, Needs, Shape, Sharing, Workload};
+use cluster::instances::consequences::{self, Needs, Shape, Sharing, Workload, memory};
 use cluster::instances::fit;
 use cluster::state::Command;
 
@@ -15,6 +15,8 @@ use crate::controller::Controller;
 /// How long the nodes may take to report their commands and clients, and then to search their keys.
 const ACTIVITY_TIMEOUT: Duration = Duration::from_millis(2500);
 const KEYS_TIMEOUT: Duration = Duration::from_secs(4);
+/// Agents measure their hosts each second.
+const MEASURED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The check of one instance.
 #[derive(Clone, Copy)]
@@ -30,11 +32,31 @@ impl Check<'_> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
-        let after = fit::after(&self.controller.consensus.state(), commands).ok();
-        match after.and_then(|state| Shape::of(&state, self.name)) {
-            Some(after) => self.of_shapes(&self.shape()?, &after).await,
-            None => Ok(Vec::new()),
+        let before = self.controller.consensus.state();
+        let Ok(after) = fit::after(&before, commands) else { return Ok(Vec::new()) };
+        let mut found = self
+            .controller
+            .with(|_, observed, now| memory::of_change(&before, &after, observed, now))?;
+        if let Some((before, after)) =
+            Shape::of(&before, self.name).zip(Shape::of(&after, self.name))
+        {
+            found.extend(self.of_shapes(&before, &after).await?);
         }
+        Ok(found)
+    }
+
+    /// The consequences of a new instance. The first instance of a cluster comes before its host has reported its memory.
+    pub(crate) async fn of_creation(
+        self,
+        command: &Command,
+        has_maxmemory: bool,
+    ) -> Result<Vec<String>, ApiError> {
+        let measured = self.controller.wait(MEASURED_TIMEOUT, |state, observed, _| {
+            let mut hosts = state.hosts.keys();
+            !has_maxmemory || hosts.any(|host| observed.resources.of(host).memory_bytes.is_some())
+        });
+        measured.await?;
+        self.of_commands(std::slice::from_ref(command)).await
     }
 
     /// The consequences of sharing keys with other regions in this way.

@@ -21,7 +21,7 @@ use cluster::operations::model::Operation;
 use cluster::state::Command;
 use cluster::status::status;
 use cluster::zones::model::ZoneChange;
-use protocol::parameters::{PARAMETERS, REDIS_VERSION};
+use protocol::parameters::{PARAMETERS, REDIS_VERSION, capability_of};
 use serde::Deserialize;
 
 use super::app::App;
@@ -73,12 +73,17 @@ pub(super) async fn create_from(
         fit::check_import(&app.controller, (&request.name, &command), data_bytes)?;
     }
     let command = free::kept_apart(&app.controller, command).await;
+    let has_maxmemory = request.params.contains_key("maxmemory");
+    let warnings = app.check(&request.name).of_creation(&command, has_maxmemory).await?;
     let proposed = match import {
         Some(import) => runner::begin_with(&app.controller, import, vec![command]).await,
         None => app.controller.consensus.propose(command).await.map(|_| None),
     };
     let operation = proposed.map_err(|error| not_proposed(&app.controller, error))?;
-    Ok((StatusCode::CREATED, Json(InstanceSummary { operation, ..summary(app, &request.name)? })))
+    Ok((
+        StatusCode::CREATED,
+        Json(InstanceSummary { operation, warnings, ..summary(app, &request.name)? }),
+    ))
 }
 
 /// Checks the request, and returns the command that creates the instance.
@@ -95,8 +100,11 @@ pub(super) async fn creation(
     params.iter().try_for_each(|(name, value)| changing::check_known(app, name, value))?;
     // During an upgrade, a new instance is like the existing instances.
     for row in PARAMETERS.iter().filter(|row| row.former.is_some()) {
-        if changing::check_known(app, row.name, row.default).is_ok() {
-            params.entry(row.name.into()).or_insert_with(|| row.default.into());
+        // All releases know `activedefrag yes`, which became the default together with the bound of clients.
+        let needed =
+            capability_of(row.name, row.instance_default()).unwrap_or(Capability::ClientBound);
+        if changing::check_capability(app, needed, row.name).is_ok() {
+            params.entry(row.name.into()).or_insert_with(|| row.instance_default().into());
         }
     }
     let version = params.get(REDIS_VERSION).and_then(|text| RedisVersion::parse(text));
@@ -148,7 +156,15 @@ pub(super) fn summary(app: &App, name: &str) -> Result<InstanceSummary, ApiError
     let of_it = |node: &&cluster::state::Node| made.shards.contains(&node.shard);
     let nodes = state.nodes.values().filter(of_it).map(|node| node.id).collect();
     let (name, edition, shards) = (made.name.clone(), made.edition, made.shards.clone());
-    Ok(InstanceSummary { name, edition, endpoint, shards, nodes, operation: None })
+    Ok(InstanceSummary {
+        name,
+        edition,
+        endpoint,
+        shards,
+        nodes,
+        operation: None,
+        warnings: Vec::new(),
+    })
 }
 
 /// The command that creates the instance with this number of shards and proxies.

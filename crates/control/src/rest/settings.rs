@@ -141,7 +141,8 @@ pub(super) async fn check(
     let on_memory = with_planned(|name| name.starts_with("maxmemory"));
     let findings = fit::check(&app.controller, name, &on_memory, Some(&app.browser)).await?;
     let on_data = fit::judge(findings, request.force || request.spec.is_none())?;
-    let on_clients = with_planned(|name| consequences::PARAMETERS.contains(&name));
+    let on_clients =
+        with_planned(|name| name == "maxmemory" || consequences::PARAMETERS.contains(&name));
     let on_clients = app.check(name).of_commands(&on_clients).await?;
     Ok([on_data, on_clients, disabled, unmatched].concat())
 }

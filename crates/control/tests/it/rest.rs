@@ -317,9 +317,10 @@ async fn no_instance_gets_a_redis_version_while_a_host_lacks_the_parameter() {
     host.capabilities = host.capabilities
         - api::Capability::Json
         - api::Capability::Search
-        - api::Capability::Bloom;
+        - api::Capability::Bloom
+        - api::Capability::ClientBound;
     host.exchange(client).await.expect("orders");
-    assert!(host.orders.nodes[0].params.is_empty());
+    assert_eq!(Vec::from_iter(host.orders.nodes[0].params.keys()), ["activedefrag"]);
     let mut versioned = instance("cache", 1, 7000);
     versioned.params.insert("REDIS-VERSION".into(), "8.0".into());
     assert_eq!(code(client.create_instance(&versioned).await), ErrorCode::Conflict);

@@ -5,6 +5,7 @@ use std::path::Path;
 use base::{RedisVersion, UnixMs};
 use binlog::{Margin, Retention, SyncPolicy};
 use net::{Backend, TlsOptions};
+use protocol::memory::ClientBound;
 use protocol::parameters::{OutputLimit, Values};
 use store::evict::Policy;
 use store::{Access, Thresholds};
@@ -66,6 +67,10 @@ pub struct Settings {
     pub output_limits: OutputLimits,
     /// Bytes of all clients together (a share of maxmemory already computed); 0 is no limit.
     pub maxmemory_clients: u64,
+    /// `maxmemory-clients auto`. Then `maxmemory_clients` is its bound for all clients.
+    pub client_bound: Option<ClientBound>,
+    /// `maxmemory-clients` is a size, for which each buffer counts.
+    pub measures_all_clients: bool,
 
     // network
     /// What moves the bytes of clients, from the next start on.
@@ -210,9 +215,14 @@ pub struct DefragSettings {
 
 impl DefragSettings {
     fn read(values: &Values) -> DefragSettings {
+        // The default of 100 MB would double the size of a small node.
+        let notable_bytes = match values.number::<u64>("maxmemory") {
+            0 => u64::MAX,
+            maxmemory => (maxmemory / 8).max(8 << 20),
+        };
         DefragSettings {
             is_on: values.is_on("activedefrag"),
-            ignore_bytes: values.number("active-defrag-ignore-bytes"),
+            ignore_bytes: notable_bytes.min(values.number("active-defrag-ignore-bytes")),
             threshold_lower: values.number("active-defrag-threshold-lower"),
             threshold_upper: values.number("active-defrag-threshold-upper"),
             cycle_min: values.number("active-defrag-cycle-min"),
@@ -418,6 +428,11 @@ impl Settings {
     #[expect(clippy::too_many_lines, reason = "a table: a line for each parameter")]
     pub(super) fn read(values: &Values) -> Settings {
         let maxmemory = values.number("maxmemory");
+        let client_bound = values.client_bound();
+        let maxmemory_clients = match client_bound {
+            Some(bound) => bound.all_bytes,
+            None => memory_share(values.text("maxmemory-clients"), maxmemory),
+        };
         let log = |threshold, length| CommandLogSettings {
             threshold: values.number::<i64>(threshold).try_into().ok(),
             entries_max: values.number(length),
@@ -457,7 +472,9 @@ impl Settings {
             proto_max_bulk_len: values.number("proto-max-bulk-len"),
             client_query_buffer_limit: values.number("client-query-buffer-limit"),
             output_limits: OutputLimits::read(values),
-            maxmemory_clients: memory_share(values.text("maxmemory-clients"), maxmemory),
+            maxmemory_clients,
+            client_bound,
+            measures_all_clients: maxmemory_clients > 0 && client_bound.is_none(),
             net: Backend::parse(values.text("net")).expect("the kind lists these names"),
             io_threads: values.text("io-threads").parse().ok(),
             port: values.number("port"),

@@ -2,14 +2,14 @@
 
 use store::Store;
 use store::defrag::Mover;
-use store::memory::{Slabs, Usage};
+use store::memory::{self, Slabs, Usage};
 use tracing::debug;
 
 use super::{Defrag, LOOK_EVERY, SLICE};
 use crate::clock::awake_clock;
 use crate::config::DefragSettings;
 use crate::environment::Environment;
-use crate::latency;
+use crate::{latency, process};
 
 /// Steps of a pass between two looks at the clock.
 const STEPS: usize = 8;
@@ -22,7 +22,11 @@ impl Defrag {
             *self = Defrag::default();
         } else if now >= self.next_look {
             self.next_look = now.plus(LOOK_EVERY);
-            self.look(settings, Usage::now().unwrap_or_default(), now);
+            // The allocator's statistics cost much more than this upper bound of the waste.
+            let unused = process::resident_bytes().saturating_sub(memory::used_bytes());
+            if self.running.is_some() || unused >= settings.ignore_bytes {
+                self.look(settings, Usage::now().unwrap_or_default(), now);
+            }
         }
     }
 

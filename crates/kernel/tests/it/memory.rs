@@ -313,6 +313,25 @@ fn victims_with_long_names_do_not_make_more_victims() {
 }
 
 #[test]
+fn the_automatic_bound_spares_a_large_value_and_closes_clients_that_do_not_read() {
+    let server = Server::start();
+    let (mut client, mut first, mut second) =
+        (server.connect(), server.connect(), server.connect());
+    let maxmemory = (info(&mut client, "used_memory") + (100 << 20)).to_string();
+    let set = ["CONFIG", "SET", "maxmemory-clients", "auto", "maxmemory", &maxmemory];
+    assert_eq!(text(&mut client, &set), "+OK\r\n");
+    let value = "x".repeat(30 << 20);
+    assert_eq!(text(&mut first, &["SET", "large", &value]), "+OK\r\n");
+    assert!(text(&mut first, &["GET", "large"]).len() > value.len());
+    assert_eq!(info(&mut client, "evicted_clients"), 0);
+    for _ in 0..2 {
+        first.send(b"GETRANGE large 1 -1\r\n").unwrap();
+        second.send(b"GETRANGE large 1 -1\r\n").unwrap();
+    }
+    testkit::wait::until("a client is closed", || info(&mut client, "evicted_clients") > 0);
+}
+
+#[test]
 fn keys_go_for_clients_that_may_not_be_closed() {
     let server = Server::start();
     let (mut client, mut kept) = (server.connect(), server.connect());

@@ -111,7 +111,7 @@ impl Kind {
             Kind::Octal { max } => format!("0 to {max:o}, octal"),
             Kind::Memory { min: 0, .. } => SIZE.into(),
             Kind::Memory { min, .. } => format!("{SIZE}, at least {}", size::for_redis(min)),
-            Kind::MemoryOrPercent => format!("{SIZE}, or a share of maxmemory such as 10%"),
+            Kind::MemoryOrPercent => format!("{SIZE}, a share of maxmemory such as 10%, or auto"),
             Kind::Time { min_ms, max_ms } => {
                 format!("{min_ms} to {max_ms} ms, or a time such as 2s")
             }
@@ -275,6 +275,7 @@ fn choices(text: &str, words: &[&str]) -> Result<String, Problem> {
 fn memory_or_percent(text: &str) -> Result<String, Problem> {
     const ERROR: &str = "argument must be a memory or percent value";
     match text.strip_suffix('%') {
+        None if text.eq_ignore_ascii_case("auto") => Ok("auto".to_owned()),
         None => Ok(parse_memory(text).ok_or(ERROR)?.to_string()),
         Some(number) => {
             let percent = number.parse::<u64>().map_err(|_| ERROR)?;

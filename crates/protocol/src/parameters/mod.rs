@@ -58,6 +58,9 @@ pub fn capability_of(name: &str, value: &str) -> Option<crate::Capability> {
         CROSS_SLOT_TRANSACTIONS if value.eq_ignore_ascii_case("atomic") => {
             return Some(crate::Capability::Transactions);
         }
+        "maxmemory-clients" if value.eq_ignore_ascii_case("auto") => {
+            return Some(crate::Capability::ClientBound);
+        }
         "maxmemory-policy" => value.to_ascii_lowercase().ends_with("-lrm"),
         PROXY_ORDER if value.eq_ignore_ascii_case("data-first") => {
             return Some(crate::Capability::DataFirstOrder);
@@ -105,7 +108,8 @@ mod tests {
         assert!(PARAMETERS.is_sorted_by(|a, b| a.name < b.name));
         for row in PARAMETERS {
             assert_eq!(row.kind.normalize(row.default, row.default).as_deref(), Ok(row.default));
-            assert!(row.former.is_none_or(|it| row.kind.choices().contains(&it)), "{}", row.name);
+            let former = row.former.unwrap_or(row.default);
+            assert_eq!(row.kind.normalize(former, former).as_deref(), Ok(former));
             assert_eq!(index_of(row.name.as_bytes()).map(|i| PARAMETERS[i].name), Some(row.name));
         }
     }
@@ -130,7 +134,7 @@ mod tests {
     fn descriptions_are_plain_text() {
         let description = |name: &str| find(name.as_bytes()).unwrap().description();
         assert_eq!(description("appenddirname").chars().next(), Some('W'));
-        assert!(description("activedefrag").ends_with("pages (defragmentation)"));
+        assert!(description("activedefrag").contains("pages (defragmentation). For"));
         for row in PARAMETERS {
             assert!(!row.description().contains(".md"), "{}", row.name);
         }

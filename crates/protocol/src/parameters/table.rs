@@ -28,6 +28,8 @@ pub struct Parameter {
     /// The value of an instance that does not store the parameter, if that is not the default. Such an instance is older than
     /// the default, so a new instance stores the default.
     pub former: Option<&'static str>,
+    /// The default of all instances, if that is not the default of `pollux server`.
+    of_instances: Option<&'static str>,
     /// What the parameter does, as Markdown for `docs/settings.md`.
     pub(super) about: &'static str,
     pub change: Change,
@@ -56,6 +58,7 @@ const fn row(name: &'static str, kind: Kind, default: &'static str) -> Parameter
         kind,
         default,
         former: None,
+        of_instances: None,
         about: "",
         change: Change::Always,
         is_secret: false,
@@ -73,6 +76,11 @@ impl Parameter {
             }
             _ => self.default,
         }
+    }
+
+    /// The default for an instance.
+    pub fn instance_default(&self) -> &'static str {
+        self.of_instances.unwrap_or(self.default)
     }
 
     /// Whether the parameter is accepted and changes nothing. Its description gives the reason.
@@ -102,6 +110,11 @@ impl Parameter {
 
     const fn formerly(mut self, former: &'static str) -> Parameter {
         self.former = Some(former);
+        self
+    }
+
+    const fn in_instances(mut self, default: &'static str) -> Parameter {
+        self.of_instances = Some(default);
         self
     }
 
@@ -193,12 +206,12 @@ pub const PARAMETERS: &[Parameter] = &[
     row("acllog-max-len", LONG, "128").about("entries that ACL LOG keeps"),
     row("active-defrag-cycle-max", int(1, 99), "25").about("share of the time that defragmentation takes at the upper threshold, per cent"),
     row("active-defrag-cycle-min", int(1, 99), "1").about("share of the time that defragmentation takes at the lower threshold, per cent"),
-    row("active-defrag-ignore-bytes", memory(1, SIGNED_MAX), "104857600").about("defragmentation does not begin while fewer bytes are wasted"),
+    row("active-defrag-ignore-bytes", memory(1, SIGNED_MAX), "104857600").about("defragmentation does not begin while fewer bytes are wasted. With `maxmemory`, an eighth of that is enough, from 8 MiB on"),
     row("active-defrag-max-scan-fields", int(1, i64::MAX), "1000").about("no effect: every large value is defragmented in steps"),
     row("active-defrag-threshold-lower", int(0, 1000), "10").about("waste at which defragmentation begins, per cent of what is allocated"),
     row("active-defrag-threshold-upper", int(0, 1000), "100").about("waste at which defragmentation takes `active-defrag-cycle-max`, per cent of what is allocated"),
     row("active-expire-effort", int(1, 10), "1").about("how many keys one search for expired keys checks, and how much time these searches may take (25 %, and 2 % more for each step)"),
-    row("activedefrag", BOOL, "no").about("gives back memory that deleted data has left in half-empty pages ([defragmentation](design/defragmentation.md))"),
+    row("activedefrag", BOOL, "no").in_instances("yes").formerly("no").about("gives back memory that deleted data has left in half-empty pages ([defragmentation](design/defragmentation.md)). For an instance the default is `yes`"),
     row("activerehashing", BOOL, "yes").pinned().about("always `yes`: tables are resized in every turn"),
     row("always-show-logo", BOOL, "no").at_start().about("`pollux server` writes its greeting even if the log is not a terminal"),
     row("aof-disable-auto-gc", BOOL, "no").hidden().about("no effect: there is no AOF"),
@@ -253,8 +266,8 @@ pub const PARAMETERS: &[Parameter] = &[
     row("databases", int(1, base::limits::DATABASES_MAX as i64), "16").at_start().about("number of databases, 1 to 256 (in Redis there is no such bound)"),
     row("dbfilename", Kind::Name { empty: None, path: "dbfilename can't be a path, just a filename" }, "dump.rdb").protected().about("a copy of the newest checkpoint in `dir`, written by SAVE, BGSAVE and `save`, and at the end of `pollux server` if there is a `save` line"),
     row("dir", TEXT, "").protected().about("where data lies; CONFIG SET takes no other value than the one it has"),
-    row("disable-thp", BOOL, "yes").at_start().about("no effect: nothing forks, so huge pages do no harm"),
-    row("disk-low-bytes", memory(0, SIGNED_MAX), "67108864").about("Pollux only: with less free space on the disk of the log, commands that add data are refused; with less than twice as much, only checkpoints that free space are made ([disk trouble](design/disk.md)); 0: no mark"),
+    row("disable-thp", BOOL, "yes").at_start().about("the node uses no transparent huge pages, which would take back memory that it has freed. The pages of small values are never huge"),
+    row("disk-low-bytes", memory(0, SIGNED_MAX), "67108864").about("Pollux only: with less free space on the disk of the log, commands that add data are refused; with less than twice as much, only checkpoints that free space are made. The [budget of the disk](design/disk.md#the-budget) counts from this mark; 0: no mark"),
     row("disk-reserve-bytes", memory(0, SIGNED_MAX), "16777216").about("Pollux only: space that is kept for a full disk, so that keys can still be deleted; less while a node has little data; 0: none"),
     row("dynamic-hz", BOOL, "yes").about("no effect: more clients do not make housekeeping more frequent"),
     row("enable-bloom", BOOL, "yes").formerly("no").needs(Capability::Bloom).about("Pollux only: whether an instance takes new [Bloom filters](bloom.md). `pollux server` always takes them"),
@@ -299,7 +312,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("log-buffer-dir", TEXT, "auto").about("Pollux only: directory on tmpfs for the log buffer, up to 32 MiB a node. With `appendfsync everysec` replies wait for the buffer, not for the disk. `auto`: `/dev/shm`, but no buffer for the first process of a container, because `/dev/shm` ends with it. `pollux server` uses the buffer only while the disk takes longer than 100 ms, because systemd may remove its files (`RemoveIPC`). Empty, or not on tmpfs: replies wait until the log is written. Takes effect when the log is opened next (start, change of role)"),
     row("log-consumer-bytes-max", memory(0, u64::MAX), "17179869184").about("Pollux only: bytes of log that are kept for a registered consumer that lags, as the [archive](backup.md) does while its store is away (`pollux log list` names them); never more than is free on the disk. One that lags more loses its place when its segment is removed"),
     row("log-format", Kind::Choice(&["legacy", "logfmt", "json"]), "legacy").needs(Capability::RedisVersion).about("form of the lines in the log of `pollux server`"),
-    row("log-retention-bytes", memory(0, u64::MAX), "1073741824").about("Pollux only: the oldest segments of the log are removed when all together have more bytes, except those that the two newest checkpoints, a replica or a registered consumer needs. Checked when a segment (64 MiB) is full and when a checkpoint is complete"),
+    row("log-retention-bytes", memory(0, u64::MAX), "1073741824").about("Pollux only: the oldest segments of the log are removed when all together have more bytes, except those that the two newest checkpoints, a replica or a registered consumer needs. Checked when a segment (64 MiB) is full and when a checkpoint is complete. On a disk that is [short of space](design/disk.md#the-budget) only needed segments stay"),
     row("log-retention-seconds", LONG, "604800").about("Pollux only: segments are also removed when their last write is this long ago, by the time of the file"),
     row("log-timestamp-format", Kind::Choice(&["legacy", "iso8601", "milliseconds"]), "legacy").needs(Capability::RedisVersion).about("form of the time in the log of `pollux server`, always in UTC"),
     row("logfile", TEXT, "").at_start().about("file for the log of `pollux server`, relative to `dir`; empty: standard output. It is opened for each line, so it can be moved for rotation"),
@@ -313,7 +326,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("max-new-tls-connections-per-cycle", int(1, 1000), "1").about("no effect: how many connections a turn takes is bounded already"),
     row("maxclients", int(1, u32::MAX as i64), "10000").about("most connections at a time; if the system has too few descriptors, the number is lowered at the start, and refused by CONFIG SET"),
     row("maxmemory", memory(0, u64::MAX), "0").about("most memory for the data, without buffers of clients and log; 0: no limit; see `maxmemory-policy`"),
-    row("maxmemory-clients", Kind::MemoryOrPercent, "0").about("most memory for all clients together: the largest clients are disconnected first, except those with CLIENT NO-EVICT; 0: no limit"),
+    row("maxmemory-clients", Kind::MemoryOrPercent, "0").in_instances("auto").formerly("0").about("most memory for all clients together: the largest clients are disconnected first, except those with CLIENT NO-EVICT. `auto`: a [bound for large buffers](limits.md#buffers-of-clients), also in proxies; 0: no limit. For an instance the default is `auto`"),
     row("maxmemory-eviction-tenacity", int(0, 100), "10").about("how long one command may evict keys; eviction continues in the next turns"),
     row("maxmemory-policy", Kind::Choice(POLICIES), "noeviction").about("which keys are evicted above `maxmemory`; `noeviction` refuses writes that add data"),
     row("maxmemory-samples", int(1, 64), "5").about("keys compared for each eviction"),
@@ -365,7 +378,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("replicaof", TEXT, "").alias("slaveof").at_start().about("`<host> <port>` of a master of Redis, for `pollux server`; REPLICAOF changes it"),
     row("requirepass", TEXT, "").secret().about("password of the default user"),
     row("sanitize-dump-payload", Kind::Choice(&["no", "yes", "clients"]), "no").about("no effect: everything that is loaded is checked"),
-    row("save", Kind::SavePoints, "3600 1 300 100 60 10000").about("`seconds changes` pairs: a checkpoint is made, and `dump.rdb` renewed"),
+    row("save", Kind::SavePoints, "3600 1 300 100 60 10000").in_instances("").about("`seconds changes` pairs: a checkpoint is made, and `dump.rdb` renewed. For an instance the default is empty: its checkpoints [follow the length of the log](design/checkpoints.md#when-one-is-made)"),
     row("scrub-interval", NATURAL, "86400").about("Pollux only: seconds between two comparisons of a master's data with that of its replicas ([digests](design/digests.md)); 0: none by itself"),
     row("search-timeout", int(1, 3_600_000), "5000").needs(Capability::Search).about("ms after which a [query](search.md#limits) without TIMEOUT ends with an error"),
     row("server_cpulist", TEXT, "").at_start().alias("server-cpulist").about("no effect: threads are not pinned"),

@@ -7,6 +7,7 @@ use base::RedisVersion;
 
 use super::kind::{OutputLimit, read_output_limits};
 use super::{PARAMETERS, REDIS_VERSION, index_of};
+use crate::memory::ClientBound;
 
 /// One text for each row of [`PARAMETERS`], in the form that CONFIG GET shows.
 ///
@@ -26,9 +27,20 @@ impl Values {
         self.text(super::KEEP_TOGETHER).parse().expect("the value was checked")
     }
 
+    /// `None`: `maxmemory-clients` is not `auto`.
+    pub fn client_bound(&self) -> Option<ClientBound> {
+        (self.text("maxmemory-clients") == "auto")
+            .then(|| ClientBound::of(self.number("maxmemory")))
+    }
+
     /// The values of an instance that stores no parameter. See [`Parameter::former`](super::Parameter::former).
     pub fn former() -> Values {
-        Values(PARAMETERS.iter().map(|row| row.former.unwrap_or(row.default).to_owned()).collect())
+        Values(
+            PARAMETERS
+                .iter()
+                .map(|row| row.former.unwrap_or(row.instance_default()).to_owned())
+                .collect(),
+        )
     }
 
     /// The values of an instance that stores these parameters. Also returns a message for each parameter that was skipped.

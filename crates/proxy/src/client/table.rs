@@ -25,6 +25,8 @@ pub(crate) struct Clients {
     pub(crate) ready: Vec<Token>,
     /// Clients that have left too much output unread.
     pub(crate) unread: VecDeque<Token>,
+    /// Clients whose unread output has counted for `maxmemory-clients`.
+    pub(crate) large: Vec<Token>,
     /// Clients with CLIENT TRACKING ON BCAST.
     pub(crate) broadcast_trackers: Vec<Token>,
 }

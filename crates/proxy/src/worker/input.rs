@@ -10,6 +10,7 @@ use std::mem;
 
 use catalog::Args;
 use net::Token;
+use protocol::memory::ClientBound;
 use wire::resp::reply::ErrorReply;
 use wire::resp::request::{Progress, ProtocolError, RequestLimits, RequestParser};
 use wire::resp::response::encode_command;
@@ -224,9 +225,25 @@ pub(super) fn check_unread(relay: &mut Relay) {
     }
 }
 
-/// Whether a client's unread output exceeds `client-output-buffer-limit`.
+/// Whether the clients with much unread output, of which `token` is one, exceed `maxmemory-clients`.
+fn exceeds_client_bound(relay: &mut Relay, token: Token) -> bool {
+    let Some(bound) = relay.env.view.settings.client_bound else { return false };
+    let unsent = |token: &Token| relay.net.output_pending(*token) as u64;
+    let large = &mut relay.clients.large;
+    large.retain(|other| *other != token && unsent(other) > ClientBound::LARGE_BYTES);
+    large.push(token);
+    let sizes = || large.iter().map(unsent);
+    let is_exceeded = bound.is_exceeded(sizes().sum(), sizes().max().unwrap_or(0));
+    large.truncate(large.len() - usize::from(is_exceeded));
+    is_exceeded
+}
+
+/// Whether a client's unread output exceeds `client-output-buffer-limit` or `maxmemory-clients`.
 pub(super) fn is_slow(relay: &mut Relay, token: Token) -> bool {
     let unsent = relay.net.output_pending(token);
+    if unsent as u64 > ClientBound::LARGE_BYTES && exceeds_client_bound(relay, token) {
+        return true;
+    }
     let Some(client) = relay.clients.get_mut(token) else { return false };
     let pending = counted_output(unsent, client.is_subscribed());
     let OutputLimit { hard_bytes, soft_bytes, soft_ms } =

@@ -60,6 +60,11 @@ fn map() -> Range<usize> {
     let mapped =
         unsafe { mmap_anonymous(ptr::null_mut(), MAPPED_BYTES, access, MapFlags::PRIVATE) };
     let Ok(start) = mapped else { handle_alloc_error(Layout::new::<[u8; MAPPED_BYTES]>()) };
+    if cfg!(not(miri)) {
+        // Otherwise khugepaged fills the slabs that were given back, to make a huge page (Linux, admin-guide/mm/transhuge.rst).
+        // SAFETY: the advice changes no contents. A kernel without huge pages refuses it.
+        let _ = unsafe { madvise(start, MAPPED_BYTES, Advice::LinuxNoHugepage) };
+    }
     let start = start.expose_provenance();
     start.next_multiple_of(SLAB_BYTES)..start + MAPPED_BYTES
 }

@@ -22,11 +22,26 @@ pub(super) struct Child {
     has_ended: Arc<AtomicBool>,
 }
 
+/// Moves a job into the control group of its instance, if this host has that group. Otherwise the job stays in the worker's.
+/// When memory runs out, Linux kills the job before any node (`oom_score_adj` in proc(5)).
+fn confine(pid: u32, instance: Option<&str>) {
+    let group = instance.and_then(machine::group_of_instance);
+    let entry = group.map(|group| (group.join("cgroup.procs"), pid));
+    for (file, value) in
+        entry.into_iter().chain([(format!("/proc/{pid}/oom_score_adj").into(), 1000)])
+    {
+        if let Err(error) = std::fs::write(&file, value.to_string()) {
+            tracing::debug!(%error, file = %file.display(), "a job is not confined");
+        }
+    }
+}
+
 impl Child {
     /// Starts `program` for a job. `events` gets news when the process has ended.
     pub(super) fn start(
         program: &Path,
         order: &JobOrder,
+        instance: Option<&str>,
         events: Sender<Event>,
     ) -> io::Result<Child> {
         let mut process = Command::new(program)
@@ -34,6 +49,8 @@ impl Child {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
+        // Before the job gets its order, and takes memory.
+        confine(process.id(), instance);
         let state = JobState { id: order.id, percent: 0, doing: String::new(), result: None };
         let state = Arc::new(Mutex::new(state));
         let mut line = serde_json::to_vec(order)?;

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::mpsc::Sender;
 
-use api::{JobOrder, JobResult, JobState, JobWork, NodeAccess, TransferJob};
-use base::ClusterId;
+use api::{JobOrder, JobResult, JobState, JobWork, NodeAccess, TransferJob, TransferTask};
+use base::{ClusterId, ShardId};
 
 use super::child::Child;
 use super::{Event, Options};
@@ -24,6 +24,8 @@ pub(super) struct Jobs {
     events: Sender<Event>,
     cluster: ClusterId,
     access: NodeAccess,
+    /// The instance of each shard that this host archives.
+    pub(super) instances: BTreeMap<ShardId, String>,
     /// Those that are named in the orders.
     ordered: Vec<TransferJob>,
     running: BTreeMap<u64, Child>,
@@ -46,6 +48,7 @@ impl Jobs {
             events,
             cluster: ClusterId(0),
             access: NodeAccess::default(),
+            instances: BTreeMap::new(),
             ordered: Vec::new(),
             running: BTreeMap::new(),
             done: BTreeMap::new(),
@@ -171,7 +174,22 @@ impl Jobs {
         let own_store = self.options.own_store.clone();
         let (cluster, access) = (self.cluster, self.access.clone());
         let order = JobOrder { id, cluster, own_store, access, work };
-        Child::start(&self.options.program, &order, self.events.clone())
+        let instance = self.instance_of(&order.work);
+        Child::start(&self.options.program, &order, instance, self.events.clone())
+    }
+
+    /// `None`: the order does not name the instance.
+    fn instance_of<'a>(&'a self, work: &'a JobWork) -> Option<&'a str> {
+        match work {
+            JobWork::Check { shard, .. }
+            | JobWork::Task(TransferTask::Export { shard: Some(shard), .. }) => {
+                self.instances.get(shard).map(String::as_str)
+            }
+            JobWork::Task(TransferTask::Measure { plan, .. } | TransferTask::Keys { plan, .. }) => {
+                Some(&plan.instance.name)
+            }
+            JobWork::Task(_) | JobWork::Seed { .. } => None,
+        }
     }
 
     /// How far the ordered jobs are.

@@ -26,8 +26,8 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use api::{ArchiveState, Backup, CutOffer, EarlierPart, TransferReport, WorkerOrders};
-use base::{ClusterId, NodeId};
+use api::{ArchiveState, Backup, CutOffer, EarlierPart, LogNeed, TransferReport, WorkerOrders};
+use base::{ClusterId, NodeId, Position};
 use jobs::Jobs;
 use post::Post;
 use sweeper::Sweeper;
@@ -150,6 +150,8 @@ impl Desk {
         self.cluster = Some(cluster);
         let is_wanted = |node: &NodeId| archives.iter().any(|archive| archive.node == *node);
         self.posts.retain(|node, _| is_wanted(node));
+        self.jobs.instances =
+            archives.iter().map(|it| (it.shard, it.order.instance.name.clone())).collect();
         for archive in archives {
             let node = archive.node;
             match self.posts.get(&node).filter(|post| post.is_for(cluster, &archive)) {
@@ -200,14 +202,22 @@ impl Desk {
     }
 }
 
-/// What is told at once of an archive: whether anything can be restored, its backups, and what is in the way.
-type News<'r> =
-    (NodeId, bool, &'r [Backup], Option<&'r str>, Option<&'r CutOffer>, &'r [EarlierPart]);
+/// What is told at once of an archive: where its window begins, what the node may drop, its backups, and what is in the way.
+type News<'r> = (
+    NodeId,
+    Option<Position>,
+    LogNeed,
+    &'r [Backup],
+    Option<&'r str>,
+    Option<&'r CutOffer>,
+    &'r [EarlierPart],
+);
 
-/// How far archives reach changes all the time.
+/// The end of the window changes all the time.
 fn news(archive: &ArchiveState) -> News<'_> {
-    let ArchiveState { node, reach, backups, error, cut_offer, earlier, .. } = archive;
-    (*node, reach.is_some(), &backups[..], error.as_deref(), cut_offer.as_ref(), &earlier[..])
+    let ArchiveState { node, reach, needs, backups, error, cut_offer, earlier, .. } = archive;
+    let begin = reach.map(|(from, _)| from.position);
+    (*node, begin, *needs, &backups[..], error.as_deref(), cut_offer.as_ref(), &earlier[..])
 }
 
 fn is_same_news(one: &TransferReport, other: &TransferReport) -> bool {

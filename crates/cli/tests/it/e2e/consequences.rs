@@ -57,8 +57,16 @@ fn changes_name_what_they_stop_or_make_dearer() {
     let (is_done, screen) = at_terminal(&site, "instance set default enable-json=no", "yes");
     assert!(is_done && screen.matches("1 call of JSON.SET").count() == 1, "{screen}");
 
+    let total: u64 = client.info_field("memory", "total_system_memory").expect("the field");
+    let is_short = |line: &str| site.run_line(line).contains("has too little memory");
+    until("the host is measured", || {
+        is_short(&format!("instance set default maxmemory={total} --dry-run"))
+    });
+    assert!(!is_short(&format!("instance set default maxmemory={}", total / 2)));
+
     let printed = site.run_line("instance set default --edition cluster --proxies 1");
     assert!(printed.contains("warning: 1 client will be disconnected once"), "{printed}");
+    assert!(is_short("instance scale default --shards 2 --dry-run"), "a second node");
     let _client = site.client();
     let printed = site.run_line("instance scale default --shards 2 --dry-run");
     assert!(printed.contains("several times the CPU time: 1 call of RENAME"), "{printed}");

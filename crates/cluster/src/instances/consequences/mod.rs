@@ -9,6 +9,7 @@
 //! - A consequence is a warning, never a refusal: a script that made the change before still makes the change.
 //! - A rule names only what the instance really uses.
 
+pub mod memory;
 pub mod migration;
 mod regions;
 mod settings;

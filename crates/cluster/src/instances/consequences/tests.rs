@@ -9,8 +9,9 @@ use super::*;
 /// `proxies shards=3 global=a* read-only timeout=1`: a new instance, with these differences.
 fn shape(words: &str) -> Shape {
     let defaults = protocol::parameters::PARAMETERS.iter().filter(|row| row.former.is_some());
-    let mut params =
-        BTreeMap::from_iter(defaults.map(|row| (row.name.to_owned(), row.default.to_owned())));
+    let mut params = BTreeMap::from_iter(
+        defaults.map(|row| (row.name.to_owned(), row.instance_default().to_owned())),
+    );
     let mut shape =
         Shape { has_proxies: false, shards: 1, values: Values::default(), sharing: None };
     for word in words.split_whitespace() {

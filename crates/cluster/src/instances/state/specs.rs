@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use api::{Edition, EventKind, Spec};
+use api::{Capability, Edition, EventKind, Spec};
 use base::number::parse_memory;
 use base::{Slot, UnixMs};
 use protocol::parameters::{
@@ -26,6 +26,7 @@ const CHANGES_COUNT_MAX: usize = 1024;
 
 /// Parameters that the limits bound.
 const MEMORY: &str = "maxmemory";
+const CLIENT_MEMORY: &str = "maxmemory-clients";
 const CONNECTIONS: &str = "maxclients";
 const BANDWIDTH: &str = "client-bytes-per-second";
 
@@ -80,7 +81,7 @@ impl State {
         }
         if let Some(Limits { spec, shard_memory }) = self.limits.get(&instance.name) {
             let shards = instance.shards.len().max(1) as u64;
-            bound(&mut params, MEMORY, *shard_memory);
+            self.bound_memory(&mut params, *shard_memory);
             bound(&mut params, CONNECTIONS, u64::from(spec.connections).div_ceil(shards));
             bound(&mut params, BANDWIDTH, spec.bandwidth.div_ceil(shards));
         }
@@ -90,12 +91,23 @@ impl State {
     /// The same of its proxies, each of which takes its part of the clients.
     pub fn params_of_proxies(&self, instance: &Instance) -> BTreeMap<String, String> {
         let mut params = self.params_in_force(instance);
-        if let Some(Limits { spec, .. }) = self.limits.get(&instance.name) {
+        if let Some(Limits { spec, shard_memory }) = self.limits.get(&instance.name) {
+            self.bound_memory(&mut params, *shard_memory);
             let proxies = u64::from(instance.proxies.max(1));
             bound(&mut params, CONNECTIONS, u64::from(spec.connections).div_ceil(proxies));
             bound(&mut params, BANDWIDTH, spec.bandwidth.div_ceil(proxies));
         }
         params
+    }
+
+    /// A specification also bounds the buffers of clients, unless the instance has a bound of its own.
+    fn bound_memory(&self, params: &mut BTreeMap<String, String>, shard_memory: u64) {
+        bound(params, MEMORY, shard_memory);
+        if self.capabilities.common.has(Capability::ClientBound)
+            && params.get(CLIENT_MEMORY).is_none_or(|value| value == "0")
+        {
+            params.insert(CLIENT_MEMORY.to_owned(), "auto".to_owned());
+        }
     }
 
     fn params_in_force(&self, instance: &Instance) -> BTreeMap<String, String> {

@@ -26,6 +26,16 @@ fn the_output_limit_bounds_such_a_client() {
 }
 
 #[test]
+fn the_automatic_bound_of_clients_closes_such_a_client() {
+    let mut bench = Bench::new(&[("maxmemory-clients", "auto"), ("maxmemory", "16mb")]);
+    let mut client = bench.connect();
+    bench.send_all(&mut client, &[&format!("CLIENT SETNAME {}", "x".repeat(100_000))]);
+    bench.expect(&mut client, "+OK\r\n");
+    client.send(&["CLIENT LIST"; 1000]);
+    bench.until("it is closed", |bench| bench.worker.relay.clients.iter().count() == 0);
+}
+
+#[test]
 fn requests_of_a_client_that_has_closed_are_carried_out() {
     let mut bench = Bench::new(&[]);
     let mut client = bench.connect();
