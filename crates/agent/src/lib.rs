@@ -7,6 +7,7 @@
 //!    |    `- courier ------------ obey (pure): what to say to the node;  link: how to say it
 //!    |- proxies (one keeper each) the same for proxies
 //!    |- transfers --------------- the worker that archives, backs up and restores
+//!    |- disk_claims ------------- the disk space that the next checkpoints of all nodes need
 //!    |- companions -------------- processes beside masters, for global instances and migrations
 //!    |- metrics ----------------- figures of host and processes, for every config server
 //!    |- cut --------------------- drops the packets of Pollux in a drill
@@ -26,6 +27,7 @@ mod courier;
 mod cut;
 pub mod decide;
 pub mod directory;
+mod disk_claims;
 mod drill;
 mod effort;
 mod host;

@@ -59,7 +59,7 @@ impl ParameterInfo {
                 description: row.description(),
                 kind: row.kind.name().to_owned(),
                 allowed: row.kind.allowed() + &restriction.unwrap_or_default(),
-                default: row.default.to_owned(),
+                default: row.instance_default().to_owned(),
                 choices: row.kind.choices().iter().map(|&word| word.to_owned()).collect(),
             }
         };

@@ -13,7 +13,7 @@
 //!   belong to changes of role.
 //! - The directory stays locked until the log's threads have ended and the manifest is closed.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
@@ -66,6 +66,8 @@ pub struct Appender {
     /// Length of `open`, place and epoch of the newest record, and their times, when the outermost group began.
     before_group: (usize, usize, Epoch, Times),
     published_bytes: u64,
+    /// See [`Appender::limit`]; `u64::MAX`: no limit.
+    published_bytes_max: Cell<u64>,
 }
 
 impl Appender {
@@ -96,6 +98,7 @@ impl Appender {
             group_first: next,
             before_group: (0, 0, position.epoch, Times::default()),
             published_bytes: 0,
+            published_bytes_max: Cell::new(u64::MAX),
         }
     }
 
@@ -297,9 +300,32 @@ impl Appender {
         if self.open.is_empty() { self.next.get() - 1 } else { self.open_first.get() - 1 }
     }
 
-    /// Whether so much waits for the disk that no more writes should be read from clients.
+    /// Whether no more writes should be read from clients: too much waits for the disk, or the limit is reached.
     pub fn backpressure(&self) -> bool {
-        self.unwritten_bytes() > self.shared.options.unwritten_bytes_max
+        self.unwritten_bytes() > self.shared.options.unwritten_bytes_max || self.is_over_limit()
+    }
+
+    /// Bytes of all records since the log was started.
+    pub fn appended_bytes(&self) -> u64 {
+        self.published_bytes
+    }
+
+    /// Raises backpressure while [`Appender::appended_bytes`] exceeds `bytes_max`.
+    pub fn limit(&self, bytes_max: Option<u64>) {
+        self.published_bytes_max.set(bytes_max.unwrap_or(u64::MAX));
+    }
+
+    pub fn has_limit(&self) -> bool {
+        self.published_bytes_max.get() < u64::MAX
+    }
+
+    pub fn is_over_limit(&self) -> bool {
+        self.published_bytes > self.published_bytes_max.get()
+    }
+
+    /// The free bytes of the disk once all appended records are written; without a bound if that is unknown.
+    pub fn spare_bytes(&self) -> u64 {
+        self.shared.space.spare_bytes_after(self.published_bytes)
     }
 
     /// Newest OpID handed to the operating system.

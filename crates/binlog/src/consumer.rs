@@ -10,7 +10,7 @@
 //!
 //! Invariants
 //! - A named consumer that is forgotten cannot fill the disk: one that is behind by more than
-//!   [`Retention::consumer_bytes_max`](crate::Retention), or by more than is free on the disk, holds nothing, and has lost its
+//!   [`Retention::consumer_bytes_max`](crate::Retention), or by more than the disk can spare, holds nothing, and has lost its
 //!   place when its segment goes.
 //! - When records leave the log because the shard's history went another way, consumers are put back to where it did.
 //! - What a consumer has passed is durable with the next manifest, which each closed segment and each checkpoint brings. After a

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::{OpId, Position};
+use machine::budget::disk::Budget;
 
 use crate::buffer::BufferMark;
 use crate::consumer::Consumer;
@@ -70,6 +71,8 @@ pub struct Options {
     pub retention: Retention,
     /// Space on the disk that is to stay free.
     pub margin: Margin,
+    /// The file with the [claims](machine::budget::disk::Claims) of the host's nodes. `None`: this node is alone.
+    pub claims: Option<PathBuf>,
     /// A directory of tmpfs for the [log buffer](crate::Appender::keep); without one there is none.
     pub buffer: Option<PathBuf>,
     /// What stands in the log buffer only counts as safe from a kill when the disk has held the writer up for so long. Somebody
@@ -89,6 +92,7 @@ impl Default for Options {
             unwritten_bytes_max: 64 << 20,
             retention: Retention::default(),
             margin: Margin::default(),
+            claims: None,
             buffer: None,
             buffer_after: Duration::ZERO,
             is_volatile: false,
@@ -247,6 +251,17 @@ impl Shared {
         Ok(())
     }
 
+    /// Removes the checkpoints before `newest` and their log, unless a newer checkpoint was named meanwhile.
+    pub(crate) fn keep_only(&self, newest: &Checkpoint) -> io::Result<()> {
+        let turn = self.naming.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.manifest.current().checkpoints.last() != Some(newest) {
+            return Ok(());
+        }
+        let committed = self.commit_manifest(|manifest| manifest.add_checkpoint(newest, 1));
+        self.space.note_untidy();
+        committed.and_then(|()| self.tidy_in(&turn))
+    }
+
     pub(crate) fn consumers(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<AtomicU64>>> {
         self.consumers.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -254,7 +269,8 @@ impl Shared {
     /// OpID behind which records must stay: of the oldest kept checkpoint and of all consumers.
     pub(crate) fn needed_after(&self, segments: &[SegmentInfo]) -> u64 {
         // So a consumer that is away never takes more than half of what there is for it.
-        let bytes_max = self.retention().consumer_bytes_max.min(self.space.spare_bytes());
+        let spare_bytes = self.space.budget().consumer_bytes(self.space.spare_bytes());
+        let bytes_max = self.retention().consumer_bytes_max.min(spare_bytes);
         let written = self.progress.reached(Barrier::Written);
         let is_near = |opid: &u64| {
             let behind: u64 = segments.iter().map(|one| one.bytes_behind(*opid, written)).sum();
@@ -376,6 +392,16 @@ impl Log {
         self.shared.space.free_bytes()
     }
 
+    /// The budget of the disk, as of the newest look.
+    pub fn budget(&self) -> Budget {
+        self.shared.space.budget()
+    }
+
+    /// Sets the expected size of the next checkpoint, for the budget.
+    pub fn expect_image(&self, bytes: u64) {
+        self.shared.space.expect_image(bytes);
+    }
+
     /// Asks for the space of the reserve, without waiting. A nearly full disk gives the reserve up at the next look.
     pub fn request_reserve(&self) {
         self.shared.space.request_reserve();
@@ -429,8 +455,8 @@ impl Log {
         let file = Checkpoint::free_file_name(position, &before);
         let checkpoint = Checkpoint::of_image(image, position, file)?;
         shared.disk.rename(image, &shared.path.join(&checkpoint.file))?;
-        let is_pressed = shared.space.room() > Room::Ample;
-        let count_max = if is_pressed || shared.options.is_volatile { 1 } else { CHECKPOINTS_KEPT };
+        let is_lean = shared.space.is_lean();
+        let count_max = if is_lean || shared.options.is_volatile { 1 } else { CHECKPOINTS_KEPT };
         let durable = self.durable();
         let named = shared.folder().sync().and_then(|()| {
             shared.commit_manifest(|manifest| {
@@ -450,10 +476,13 @@ impl Log {
                 shared.space.note_untidy();
             }
         }
-        if is_pressed && let Err(error) = shared.close_early() {
+        if is_lean && let Err(error) = shared.close_early() {
             tracing::warn!(%error, "the newest segment could not be closed");
         }
         shared.retire();
+        drop(turn);
+        // Writers may wait for the space that is free now.
+        shared.look_at_space();
         Ok(checkpoint)
     }
 

@@ -8,6 +8,7 @@
 //!
 //! Looked at when a segment is closed, or a checkpoint was named: at no other time does anything
 //! become unneeded that was needed, but for a consumer that leaves; its segments go with the next of these.
+//! A [lean](crate::space) log keeps nothing that is not needed, and checks at each look at the disk.
 //!
 //! Files of discarded records go by the same two bounds, counted for themselves: nothing reads them but people, and nobody
 //! removes them by hand for years.
@@ -34,7 +35,7 @@ pub struct Retention {
     pub bytes_max: u64,
     /// Age of a closed segment, seconds since its last write.
     pub age_seconds_max: u64,
-    /// A named consumer that is further behind, in bytes of log, holds nothing; nor does one that is behind by more than is free.
+    /// A named consumer that is further behind, in bytes of log, holds nothing; nor does one whose log the disk has no room for.
     pub consumer_bytes_max: u64,
 }
 
@@ -50,18 +51,20 @@ impl Default for Retention {
 
 impl Shared {
     /// Removes the segments that retention gives up. What cannot be removed is told, and stays part of the log.
-    pub(crate) fn retire(&self) {
+    /// Returns whether segments were due, and are all gone.
+    pub(crate) fn retire(&self) -> bool {
         // Two threads that remove at once would not keep the order.
         let _turn = self.retiring.lock().unwrap_or_else(PoisonError::into_inner);
         if self.manifest.is_closed() {
             // The segments belong to the next log.
-            return;
+            return false;
         }
         if let Err(error) = self.retire_discarded() {
             tracing::warn!(%error, "files of discarded records could not be removed");
         }
         let mut given_up = self.give_up();
         self.tell_overtaken(&given_up);
+        let has_any = !given_up.is_empty();
         while let Some(oldest) = given_up.first() {
             let removed = self.folder().remove(&oldest.path);
             let is_gone = removed.is_ok();
@@ -70,10 +73,12 @@ impl Shared {
                 // Behind one whose removal is not certain nothing may go: a log with a hole is refused.
                 given_up.drain(..usize::from(is_gone));
                 self.segments().splice(..0, given_up);
-                return self.space.note_untidy();
+                self.space.note_untidy();
+                return false;
             }
             given_up.remove(0);
         }
+        has_any
     }
 
     /// Removes the oldest files of discarded records, until the rest is within the bounds.
@@ -120,7 +125,7 @@ impl Shared {
 
     /// Takes the segments that go out of the list.
     fn give_up(&self) -> Vec<SegmentInfo> {
-        let retention = self.retention();
+        let (retention, is_lean) = (self.retention(), self.space.is_lean());
         let mut segments = self.segments();
         // Behind the lock: a consumer that registers and then finds a segment in the list keeps it.
         let needed_after = self.needed_after(&segments);
@@ -128,7 +133,8 @@ impl Shared {
         let mut given_up = Vec::new();
         while let Some(oldest) = segments.first() {
             let unneeded = oldest.last.is_some_and(|last| last.get() <= needed_after);
-            let is_over = total > retention.bytes_max
+            let is_over = is_lean
+                || total > retention.bytes_max
                 || age_seconds(&oldest.path) > retention.age_seconds_max;
             if !(unneeded && is_over) {
                 break;

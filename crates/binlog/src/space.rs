@@ -7,6 +7,9 @@
 //!   old segments       as retention says |  go as soon as nothing needs them                  | of deletions
 //! ```
 //!
+//! Before the disk is low, its [budget](machine::budget::disk) makes the log *lean*: one checkpoint, small segments, and none that is not
+//! needed.
+//!
 //! A thread looks every [`LOOK_EVERY`]. Who meets a full disk before it does gives the reserve up, and goes on at once.
 //! The reserve also pays for a checkpoint that gives space back, if that checkpoint would not fit otherwise.
 //! The reserve grows with the data, so that a node with little data takes little space.
@@ -23,9 +26,12 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use machine::budget::disk::{Budget, Claim, Claims, device};
+
 use crate::disk::{Disk, Folder, create_anew, is_full};
 use crate::log::Shared;
-use crate::manifest::Manifest;
+use crate::manifest::{Checkpoint, Manifest};
+use crate::verify::judge_image;
 
 /// Name of the reserve in a log directory.
 pub(crate) const RESERVE: &str = "RESERVE";
@@ -39,6 +45,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const RESERVE_BYTES_MIN: u64 = 1 << 20;
 /// The record that deletes a small key can be this many times as large as the key in a checkpoint.
 const RESERVE_PER_STORED_BYTE: u64 = 8;
+
+/// The smallest segment of a lean log. A larger log has segments of an eighth of its image.
+const LEAN_SEGMENT_BYTES_MIN: u64 = 4 << 20;
 
 /// What is kept free, as far as it is up to the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -107,10 +116,16 @@ struct State {
 pub(crate) struct Space {
     /// Apart from the state: the executor sets it, and must not wait for a disk.
     margin: Mutex<Margin>,
+    /// Of all nodes on this disk, as of the newest look.
+    claim: Mutex<Claim>,
+    /// The expected size of the next checkpoint.
+    image_bytes: AtomicU64,
     state: Mutex<State>,
     news: Condvar,
     room: AtomicU8,
     free_bytes: AtomicU64,
+    /// The bytes of records that were written before the newest look.
+    written_at_look: AtomicU64,
     /// Something was not removed, or not written into the manifest, that is to be.
     is_untidy: AtomicBool,
     /// A checkpoint waits for the space of the reserve.
@@ -134,11 +149,37 @@ impl Space {
         Room::from_code(self.room.load(Ordering::Acquire))
     }
 
-    /// Whether there is still room for everything when so many bytes more are taken.
-    pub(crate) fn stays_ample(&self, bytes: u64) -> bool {
-        let rest = self.free_bytes().saturating_sub(bytes);
-        self.room() == Room::Ample
-            && Room::judge(rest, self.margin().low_bytes, Room::Ample) == Room::Ample
+    pub(crate) fn budget(&self) -> Budget {
+        let claim = *self.claim.lock().unwrap_or_else(PoisonError::into_inner);
+        Budget::of_node(self.margin().low_bytes, claim, self.image_bytes.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn expect_image(&self, bytes: u64) {
+        self.image_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether the log keeps only what it needs.
+    pub(crate) fn is_lean(&self) -> bool {
+        self.is_lean_after(0)
+    }
+
+    /// The same when `bytes` more are taken.
+    pub(crate) fn is_lean_after(&self, bytes: u64) -> bool {
+        self.room() > Room::Ample
+            || self.spare_bytes().saturating_sub(bytes) < self.budget().lean_mark()
+    }
+
+    /// The size at which a segment is closed. A segment goes only as a whole, so a lean log has small segments.
+    pub(crate) fn segment_bytes(&self, usual: u64) -> u64 {
+        let lean = (self.image_bytes.load(Ordering::Relaxed) / 8).max(LEAN_SEGMENT_BYTES_MIN);
+        if self.is_lean() { lean.min(usual) } else { usual }
+    }
+
+    /// The free bytes once the log has written `appended_bytes` in all. Clients can write hundreds of megabytes between two looks.
+    pub(crate) fn spare_bytes_after(&self, appended_bytes: u64) -> u64 {
+        let unseen = appended_bytes.saturating_sub(self.written_at_look.load(Ordering::Relaxed));
+        // Another node on the disk may be a replica, which writes the same records.
+        self.spare_bytes().saturating_sub(unseen.saturating_mul(self.budget().claim.nodes.min(2)))
     }
 
     /// As of the newest look.
@@ -331,6 +372,12 @@ impl Shared {
         if self.space.take_reserve_request() {
             self.make_room();
         }
+        if let Some(file) = &self.options.claims {
+            let claim = device(&self.path).and_then(|device| Claims::read(file).on(device));
+            *self.space.claim.lock().unwrap_or_else(PoisonError::into_inner) =
+                claim.unwrap_or_default();
+        }
+        let written = self.progress.written_bytes();
         let segments: u64 = self.segments().iter().map(|segment| segment.bytes).sum();
         let images: u64 = self.manifest.current().checkpoints.iter().map(|image| image.bytes).sum();
         let before = match self.space.look(self.folder(), segments + images) {
@@ -338,6 +385,7 @@ impl Shared {
             // The writer will tell, if it is more than a whim.
             Err(error) => return tracing::debug!(%error, "the free space of the disk is unknown"),
         };
+        self.space.written_at_look.store(written, Ordering::Relaxed);
         let (room, free_bytes) = (self.space.room(), self.space.free_bytes());
         if room != before {
             match room {
@@ -345,7 +393,7 @@ impl Shared {
                 Room::Low => {
                     tracing::warn!(
                         free_bytes,
-                        "the disk of the log gets full: no more checkpoints"
+                        "the disk of the log gets full: only checkpoints that fit are made"
                     );
                 }
                 Room::Scarce => {
@@ -358,8 +406,9 @@ impl Shared {
             self.progress.wake();
         }
         // Behind a removal that is not certain nothing may go; `tidy` looks after that first.
-        if room > Room::Ample && before == Room::Ample && !self.space.is_untidy() {
-            self.retire();
+        if self.space.is_lean() && !self.space.is_untidy() && self.retire() {
+            // Writers and checkpoints may wait for that space.
+            return self.look_at_space();
         }
         if self.space.is_untidy()
             && let Err(error) = self.tidy()
@@ -370,8 +419,28 @@ impl Shared {
 
     /// Body of the thread that looks at the disk.
     pub(crate) fn watch_space(&self) {
+        let mut damaged = None;
         while !self.options.is_volatile && self.space.wait() {
             self.look_at_space();
+            if self.space.room() > Room::Ample
+                || self.space.spare_bytes() < self.space.budget().checkpoint_mark()
+            {
+                self.give_up_older_checkpoint(&mut damaged);
+            }
+        }
+    }
+
+    /// Makes room for the next checkpoint, if the newest checkpoint is sound. `damaged`: the checkpoint that was found unsound last.
+    fn give_up_older_checkpoint(&self, damaged: &mut Option<Checkpoint>) {
+        let checkpoints = self.manifest.current().checkpoints.clone();
+        let [_, .., newest] = &checkpoints[..] else { return };
+        if damaged.as_ref() == Some(newest) {
+            return;
+        }
+        if !matches!(judge_image(&self.path.join(&newest.file), newest), Ok(None)) {
+            *damaged = Some(newest.clone());
+        } else if let Err(error) = self.keep_only(newest) {
+            tracing::debug!(%error, "the older checkpoint stays for now");
         }
     }
 }

@@ -184,7 +184,7 @@ fn check_checkpoint(
 }
 
 /// What is wrong with an image, and where, if that can be told.
-fn judge_image(
+pub(crate) fn judge_image(
     file: &Path,
     checkpoint: &Checkpoint,
 ) -> Result<Option<(Option<u64>, String)>, io::Error> {

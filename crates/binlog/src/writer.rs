@@ -157,8 +157,17 @@ impl Shared {
         if newest.is_distrusted() {
             self.mend(&mut newest)?;
         }
-        if newest.active.as_ref().is_some_and(|a| a.bytes >= self.options.segment_bytes) {
-            self.rotate(&mut newest)?;
+        match &newest.active {
+            Some(active) if active.bytes >= self.options.segment_bytes => {
+                self.rotate(&mut newest)?
+            }
+            Some(active)
+                if active.bytes >= self.space.segment_bytes(self.options.segment_bytes)
+                    && !newest.is_half_written =>
+            {
+                self.rotate_early(&mut newest)?;
+            }
+            Some(_) | None => {}
         }
         self.settle_manifest(&mut newest)?;
         let Newest { active, is_half_written, .. } = &mut *newest;
@@ -248,12 +257,16 @@ impl Shared {
         if newest.is_half_written || newest.is_distrusted() || !has_records {
             return Ok(());
         }
+        self.rotate_early(&mut newest)?;
+        self.settle_manifest(&mut newest)
+    }
+
+    /// Closes a segment that is not full, and gives back the space that it took in advance.
+    fn rotate_early(&self, newest: &mut Newest) -> io::Result<()> {
         if let Some(active) = &newest.active {
-            // Gives back what was reserved behind its end.
             self.disk.cut(&active.file.file, active.bytes)?;
         }
-        self.rotate(&mut newest)?;
-        self.settle_manifest(&mut newest)
+        self.rotate(newest)
     }
 
     /// Closes the newest segment: index, footer, fsync.
@@ -322,7 +335,7 @@ impl Shared {
     /// Takes that space, unless the disk is getting full.
     fn allocate(&self, file: &std::fs::File, length: u64) -> io::Result<()> {
         // An attempt that fails takes all there is for an instant.
-        if !self.space.stays_ample(self.options.segment_bytes) {
+        if self.space.is_lean_after(self.options.segment_bytes) {
             return Ok(());
         }
         match self.disk.reserve(file, self.allocated_for(length)) {

@@ -2,12 +2,13 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use binlog::Options;
+use machine::budget::disk::Claims;
 use net::{Driver, ListenerId, TlsAcceptor, TlsConnector, TlsError, Wake};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use store::Graveyard;
@@ -86,14 +87,24 @@ pub fn log_options(settings: &Settings, wake: Wake) -> Options {
         "auto" => Some(PathBuf::from("/dev/shm")),
         named => Some(PathBuf::from(named)),
     };
-    Options { policy, retention, margin, buffer, waker: Arc::new(waker), ..Options::default() }
+    let claims = Path::new(&settings.dir).parent().map(Claims::file);
+    Options {
+        policy,
+        retention,
+        margin,
+        claims,
+        buffer,
+        waker: Arc::new(waker),
+        ..Options::default()
+    }
 }
 
 /// The same for a node that nobody follows by its log: what is written is needed in memory no more. It runs in units and containers
 /// that were made for redis-server, which remove what it leaves in `/dev/shm` (`RemoveIPC` of systemd).
 pub(crate) fn lone_log_options(settings: &Settings, wake: Wake) -> Options {
     let is_volatile = settings.is_volatile;
-    let options = Options { tail_bytes_max: 0, is_volatile, ..log_options(settings, wake) };
+    let options =
+        Options { tail_bytes_max: 0, is_volatile, claims: None, ..log_options(settings, wake) };
     if is_volatile {
         return Options { buffer: None, ..options };
     }

@@ -382,7 +382,8 @@ impl Keyspace {
         self.waits_for_log = self.is_log_behind();
         let log = self.log.as_ref();
         self.is_log_sound = log.is_none_or(Appender::is_sound);
-        self.is_disk_scarce = log.is_some_and(|log| log.room() == Room::Scarce);
+        // A checkpoint that limits the log gives its space back, so writers wait for it.
+        self.is_disk_scarce = log.is_some_and(|log| log.room() == Room::Scarce && !log.has_limit());
         if now != self.now {
             self.now = now;
             let access = Access { now, ..*self.store.access() };

@@ -25,7 +25,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("search", &["base", "wire", "json", "store"]),
     ("allocator", &["store"]),
     ("merge", &["base", "wire", "json", "store"]),
-    ("binlog", &["base", "wire"]),
+    ("binlog", &["base", "machine", "wire"]),
     ("lua", &["base", "wire"]),
     ("image", &["base", "wire", "json", "store"]),
     ("mastership", &["base"]),

@@ -218,6 +218,34 @@ fn on_a_disk_that_gets_full_nothing_stays_that_is_not_needed() {
     assert_eq!(check_directory(&directory, 10), 10);
 }
 
+#[test]
+fn the_older_checkpoint_gives_way_to_the_claims_of_the_host_if_the_newest_is_sound() {
+    use machine::budget::disk::{Claims, device};
+    for is_sound in [true, false] {
+        let (dir, host) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let file = host.path().join("claims");
+        let more = Options { claims: Some(file.clone()), ..options(100, SyncPolicy::Always) };
+        let mut appender = start(dir.path(), &Arc::default(), more);
+        let log = appender.log();
+        for _ in 0..3 {
+            group(&mut appender, 1, 100);
+            // A checksum of 0 fits any image.
+            let image = dir.path().join("image.tmp");
+            std::fs::write(&image, [u8::from(!is_sound); 16]).unwrap();
+            log.install_checkpoint(&image, appender.position()).unwrap();
+        }
+        assert_eq!((log.manifest().checkpoints.len(), log.oldest()), (2, Some(opid(1))));
+        let claims = Claims::sum([(device(dir.path()).unwrap(), u64::MAX / 8)]);
+        std::fs::write(file, claims.to_string()).unwrap();
+        let kept = if is_sound { 1 } else { 2 };
+        testkit::wait::until("spare files go", || {
+            log.oldest() == Some(opid(3)) && log.manifest().checkpoints.len() == kept
+        });
+        assert_eq!(log.room(), Room::Ample, "nothing is refused");
+        assert_eq!(appender.stop().unwrap().checkpoints().len(), kept);
+    }
+}
+
 /// Whatever a log does, through a disk with a fault somewhere. Returns with everything that was appended on disk.
 fn live(path: &Path, disk: &Arc<FaultyDisk>) {
     let (waker, woken) = waker();

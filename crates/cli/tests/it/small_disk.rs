@@ -190,3 +190,24 @@ fn the_reserve_pays_for_the_checkpoint_that_frees_a_full_disk() {
     let server = start(&disk, dir.path());
     assert!((0..=5).all(|key| holds(&mut server.client(), key)));
 }
+
+/// The disk has four times the data. Clients write as fast as they can, and checkpoints are slow.
+#[test]
+fn a_cache_takes_many_times_its_disk_without_a_refusal() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(dir.path(), 64 * MB) else { return };
+    let ok = Response::Simple("OK".into());
+    let mut random = testkit::random::Random::new(1);
+    let values: Vec<Vec<u8>> = (0..7).map(|_| random.bytes(VALUE_BYTES)).collect();
+    for round in 0..2 {
+        let server = start(&disk, dir.path());
+        let mut client = server.client();
+        assert_eq!(call(&mut client, "CONFIG SET rdb-key-save-delay 1000"), ok);
+        for number in 0..800 {
+            let key = format!("key:{}", number % 130);
+            let reply = client.call(&[b"SET", key.as_bytes(), &values[number % 7]]).unwrap();
+            assert_eq!(reply, ok, "round {round}, write {number}");
+        }
+        server.kill();
+    }
+}

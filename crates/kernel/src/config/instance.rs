@@ -62,4 +62,15 @@ mod tests {
         held.take_from(&next, &["hz"]);
         assert_eq!(held.differing(&next), ["maxmemory"]);
     }
+
+    #[test]
+    fn an_instance_has_only_the_save_points_that_a_user_has_set() {
+        let count = |config: &Config| config.settings().save_points.len();
+        let (asked, _) = Config::of_member().with_instance(&params(&[("save", "900 1")]));
+        let (unset, _) = asked.with_instance(&params(&[]));
+        assert_eq!(
+            [&Config::of_member(), &asked, &unset, &Config::default()].map(count),
+            [0, 1, 0, 3]
+        );
+    }
 }

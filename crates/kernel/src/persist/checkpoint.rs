@@ -15,6 +15,7 @@
 //! - Only SAVE, BGSAVE, the `save` lines and the end of a lone node renew `dump.rdb`: that may copy all of the data.
 
 mod slots;
+mod space;
 mod spacing;
 
 use std::collections::VecDeque;
@@ -30,6 +31,7 @@ use image::{FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
 use net::Wake;
 use slots::SlotsOrder;
 pub(crate) use slots::{PendingImage, SlotsImage};
+use space::Throttle;
 use spacing::{LogBounds, Spacing};
 use store::Progress;
 use wire::resp::reply::ErrorReply;
@@ -52,6 +54,8 @@ const KEYS_PER_STEP: usize = 32;
 
 /// Between two looks at what asks for a checkpoint by itself.
 const LOOK_EVERY_MS: u64 = 1000;
+/// The next look comes earlier when the log has grown by this much.
+const LOOK_EVERY_BYTES: u64 = 4 << 20;
 
 /// After a checkpoint failed, none is begun unasked for so long (Redis: the same).
 const RETRY_AFTER_MS: u64 = 5000;
@@ -115,8 +119,8 @@ struct Running {
     export: Option<Export>,
     /// Nobody but replicas has asked for it.
     is_for_replicas: bool,
-    /// It began on a disk that got full, and fits there.
-    is_thrifty: bool,
+    /// The disk had room for the image at its beginning, so it goes on when the disk gets full.
+    has_room: bool,
     /// The node ends when it is complete.
     is_last: bool,
     /// Keys of which the delay for each is already counted in `delayed_until`.
@@ -167,8 +171,12 @@ pub(crate) struct Checkpointer {
     /// Its size (bytes).
     newest_bytes: u64,
     spacing: Spacing,
-    /// When it was last asked whether a checkpoint is due.
-    looked_at: UnixMs,
+    /// While a round runs.
+    throttle: Option<Throttle>,
+    /// The last op of the newest round that began to free space. Another round at that op would free nothing.
+    freed_at: Option<u64>,
+    /// When it was last asked whether a checkpoint is due, and the bytes that the log had appended then.
+    looked_at: (UnixMs, u64),
     /// When a client has last cancelled one, or `dump.rdb` could not be renewed.
     rests_since: Option<UnixMs>,
 }
@@ -194,7 +202,9 @@ impl Checkpointer {
             newest: None,
             newest_bytes: 0,
             spacing: Spacing::default(),
-            looked_at: UnixMs(0),
+            throttle: None,
+            freed_at: None,
+            looked_at: (UnixMs(0), 0),
             rests_since: None,
         }
     }
@@ -216,7 +226,7 @@ impl Checkpointer {
             self.give_up(keys, CANCELLED);
             self.rests_since = Some(env.now);
         }
-        if keys.is_disk_scarce() && self.running.as_ref().is_some_and(|run| !run.is_thrifty) {
+        if keys.is_disk_scarce() && self.running.as_ref().is_some_and(|run| !run.has_room) {
             self.give_up(keys, NO_ROOM);
         }
         let for_move = self.running.as_ref().and_then(|run| run.for_move.as_ref());
@@ -239,6 +249,16 @@ impl Checkpointer {
             self.pace = Pace::Waiting;
         } else {
             self.take_order(env, front, keys);
+        }
+        if let (Some(throttle), Some(log)) = (&self.throttle, keys.log()) {
+            let progress = (self.facts.save_keys_done, self.facts.save_keys_total);
+            log.limit(throttle.limit(progress, awake_clock()));
+        }
+    }
+
+    fn end_throttle(&mut self, keys: &Keyspace) {
+        if let (Some(_), Some(log)) = (self.throttle.take(), keys.log()) {
+            log.limit(None);
         }
     }
 
@@ -268,7 +288,8 @@ impl Checkpointer {
 
     /// The data is about to be replaced, or the log to be closed: what runs is worth nothing.
     pub(crate) fn abandon(&mut self, keys: &mut Keyspace) {
-        (self.newest, self.saved) = (None, None);
+        (self.newest, self.saved, self.freed_at) = (None, None, None);
+        self.end_throttle(keys);
         self.give_up(keys, "the node changes its data");
     }
 
@@ -332,7 +353,9 @@ impl Checkpointer {
         self.facts.longest_slice_us = 0;
         match begin(env, front, keys, None) {
             Ok(mut running) => {
-                self.spacing.begin(awake_clock());
+                let (now, image_bytes) = (awake_clock(), data_bytes(env, front, keys));
+                self.spacing.begin(now);
+                self.throttle = keys.log().and_then(|log| Throttle::begin(log, image_bytes, now));
                 running.is_for_replicas = is_for_replicas;
                 let is_export_wanted = is_snapshot && !is_for_replicas;
                 self.is_save = is_export_wanted || running.export.is_none();
@@ -345,24 +368,32 @@ impl Checkpointer {
         }
     }
 
-    /// Whether `save` or the length of the log asks for a checkpoint. Looks once a second.
+    /// Whether `save`, the length of the log or the disk asks for a checkpoint.
     fn due(&mut self, env: &Environment, front: &Frontend, keys: &Keyspace) -> Option<SaveKind> {
         let (settings, facts) = (env.config.settings(), &mut self.facts);
         let silent_ms = |since: UnixMs| env.now.0.saturating_sub(since.0);
-        if env.is_loading || silent_ms(self.looked_at) < LOOK_EVERY_MS {
+        let appender = keys.log().filter(|_| !env.is_loading)?;
+        if silent_ms(self.looked_at.0) < LOOK_EVERY_MS
+            && appender.appended_bytes().abs_diff(self.looked_at.1) < LOOK_EVERY_BYTES
+        {
             return None;
         }
-        self.looked_at = env.now;
-        let log = keys.log().map(binlog::Appender::log)?;
+        self.looked_at = (env.now, appender.appended_bytes());
+        let (log, image_bytes) = (appender.log(), data_bytes(env, front, keys));
+        log.expect_image(image_bytes);
         facts.log_bytes = log.bytes_on_disk();
         if facts.last_save_failed && silent_ms(facts.last_try_at) < RETRY_AFTER_MS {
             return None;
         }
+        let bytes = log.bytes_behind(self.newest.unwrap_or(0));
+        if (facts.last_save_failed || self.freed_at != Some(keys.newest_op()))
+            && space::is_needed(appender, image_bytes, bytes, settings.disk_margin.reserve_bytes)
+        {
+            self.freed_at = Some(keys.newest_op());
+            return Some(SaveKind::Rewrite);
+        }
         if log.room() > Room::Ample {
-            let (bytes, reserve) =
-                (data_bytes(env, front, keys), settings.disk_margin.reserve_bytes);
-            return (pays_off(bytes, &log) && find_room(bytes, reserve, &log))
-                .then_some(SaveKind::Rewrite);
+            return None;
         }
         if self.rests_since.is_some_and(|at| silent_ms(at) < REST_MS) {
             return None;
@@ -371,13 +402,11 @@ impl Checkpointer {
         let is_reached = |point: &SavePoint| {
             facts.changes_since_save >= point.changes.max(1) && elapsed_seconds >= point.seconds
         };
-        let bytes = log.bytes_behind(self.newest.unwrap_or(0));
         let share = self.newest_bytes / 100 * u64::from(settings.auto_checkpoint_percentage);
-        let low_mark = settings.disk_margin.low_bytes.saturating_mul(2);
         let bounds = LogBounds {
             wanted: settings.auto_checkpoint_bytes_min.max(share),
             retention: settings.retention.bytes_max,
-            free: log.free_bytes().saturating_sub(low_mark),
+            free: log.free_bytes().saturating_sub(log.budget().checkpoint_mark()),
         };
         let is_long = settings.auto_checkpoint_percentage > 0
             && bytes > 0
@@ -483,6 +512,7 @@ impl Checkpointer {
             let outcome = state.outcome.clone().expect("a round that ended has an outcome");
             let unsaved = state.unsaved.take();
             drop(state);
+            self.end_throttle(keys);
             match &outcome {
                 Ok(position) => {
                     tracing::info!(%position, "checkpoint");
@@ -595,27 +625,6 @@ fn held_bytes_max(maxmemory: u64) -> u64 {
     if maxmemory == 0 { u64::MAX } else { (maxmemory / PART_HELD_MAX).max(HELD_BYTES_MIN) }
 }
 
-/// Whether an image fits on a disk that gets full, and leaves as much as it takes.
-fn fits(image_bytes: u64, free_bytes: u64) -> bool {
-    image_bytes <= free_bytes / 2
-}
-
-/// Whether an image fits now. Asks for the reserve if the image would fit with that space.
-fn find_room(image_bytes: u64, reserve_bytes: u64, log: &Log) -> bool {
-    let free_bytes = log.free_bytes();
-    let has_room = fits(image_bytes, free_bytes);
-    if !has_room && fits(image_bytes, free_bytes.saturating_add(reserve_bytes)) {
-        log.request_reserve();
-    }
-    has_room
-}
-
-/// Whether a checkpoint gives back more than it takes: the log in front of it goes, and so do older ones.
-fn pays_off(image_bytes: u64, log: &Log) -> bool {
-    let images: u64 = log.manifest().checkpoints.iter().map(|checkpoint| checkpoint.bytes).sum();
-    image_bytes < (images + log.bytes_on_disk()) / 2
-}
-
 /// Begins a checkpoint, or the image for a move.
 fn begin(
     env: &Environment,
@@ -625,15 +634,21 @@ fn begin(
 ) -> Result<Running, String> {
     let appender = keys.log().ok_or("the node keeps no log")?;
     let (position, log) = (appender.position(), appender.log());
-    let is_thrifty = log.room() > Room::Ample;
-    if is_thrifty && !fits(data_bytes(env, front, keys), log.free_bytes()) {
+    let (image_bytes, is_ample) = (data_bytes(env, front, keys), log.room() == Room::Ample);
+    // The image for a move frees no space, so it must leave as much as it takes.
+    let has_room = match for_move {
+        None => log.budget().fits(image_bytes, appender.spare_bytes()),
+        Some(_) => !is_ample && image_bytes <= log.free_bytes() / 2,
+    };
+    // An ample disk gets an attempt anyway: the image may be much smaller than the data.
+    if !is_ample && !has_room {
         return Err(NO_ROOM.to_owned());
     }
     // A name of its own: the thread of one that was given up may not have noticed yet.
     let number = NEXT_IMAGE.fetch_add(1, Ordering::Relaxed);
     let image = log.directory().join(format!("snapshot-{number}.tmp"));
     // The image for a move is read once and removed, so compression pays only where the disk is small.
-    let is_plain = for_move.is_some() && fits(4 * data_bytes(env, front, keys), log.free_bytes());
+    let is_plain = for_move.is_some() && image_bytes <= log.free_bytes() / 8;
     let is_compressing = env.config.settings().rdb_compression && !is_plain;
     let graveyard = keys.store().graveyard();
     // Whoever ends the node waits for this one, and writes are held meanwhile.
@@ -669,7 +684,7 @@ fn begin(
         for_move,
         export,
         is_for_replicas: false,
-        is_thrifty,
+        has_room,
         is_last,
         keys_delayed: 0,
         delayed_until: awake_clock(),

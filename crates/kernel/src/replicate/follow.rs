@@ -28,6 +28,8 @@ use crate::surroundings::Surroundings;
 
 /// How long batches are applied before other work gets its turn.
 const APPLY_SLICE: Duration = Duration::from_millis(5);
+/// The pause between two events of the link while the log waits for a checkpoint. Short, because the link must stay alive.
+const LIMITED_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a replica that becomes the master applies what it has received.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
@@ -250,6 +252,12 @@ impl Replication {
             if upstream.snapshot_load.is_some() {
                 // What comes behind an image waits until it is in place.
                 return self.continue_snapshot_load(around);
+            }
+            if around.keys.log().is_some_and(binlog::Appender::is_over_limit)
+                && now.since(upstream.heard_at) < LIMITED_PAUSE
+            {
+                self.has_more = true;
+                break;
             }
             let Some(event) = upstream.link.as_ref().and_then(Link::try_next) else { break };
             upstream.heard_at = now;

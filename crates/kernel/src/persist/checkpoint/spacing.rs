@@ -32,7 +32,7 @@ pub(super) struct LogBounds {
     pub(super) wanted: u64,
     /// What old segments may take on the disk.
     pub(super) retention: u64,
-    /// Free space of the disk until it counts as low ([`binlog::Room::Low`]); 0: also if it is not known.
+    /// Free space of the disk above the checkpoint mark of its budget; 0: also if it is not known.
     pub(super) free: u64,
 }
 

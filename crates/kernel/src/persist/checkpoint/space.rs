@@ -1,0 +1,68 @@
+//! Checkpoints on a disk that is short of space, by its [budget](machine::budget::disk).
+//!
+//! Only a checkpoint shortens the log. So it begins while it still fits, and the log may not take its space meanwhile.
+
+use base::Awake;
+use binlog::{Appender, Log, Room};
+use machine::budget::disk::Allowance;
+
+/// Whether the disk needs a checkpoint now. `log_bytes`: the log after the newest checkpoint.
+///
+/// Asks for the reserve if the image would fit with that space.
+pub(super) fn is_needed(
+    appender: &Appender,
+    image_bytes: u64,
+    log_bytes: u64,
+    reserve_bytes: u64,
+) -> bool {
+    let (log, free) = (appender.log(), appender.spare_bytes());
+    let (budget, is_ample) = (log.budget(), log.room() == Room::Ample);
+    if is_ample && free >= budget.checkpoint_mark() {
+        return false;
+    }
+    let images: u64 = log.manifest().checkpoints.iter().map(|checkpoint| checkpoint.bytes).sum();
+    // On a low disk the older records in the open segment count, too.
+    let log_bytes = if is_ample { log_bytes } else { log.bytes_on_disk() };
+    if !budget.pays_off(image_bytes, images + log_bytes, free) {
+        return false;
+    }
+    let fits = budget.fits(image_bytes, free);
+    if !fits && budget.fits(image_bytes, free.saturating_add(reserve_bytes)) {
+        log.request_reserve();
+    }
+    fits
+}
+
+/// Slows writers down while a checkpoint runs, so that both fit on the disk. With enough space the limit is never reached.
+#[derive(Debug)]
+pub(super) struct Throttle {
+    log: Log,
+    begun: Awake,
+    /// The bytes that the log had appended then.
+    appended_bytes: u64,
+    allowance: Allowance,
+}
+
+impl Throttle {
+    /// `None`: the image may not fit anyway, or writes are refused already.
+    pub(super) fn begin(appender: &Appender, image_bytes: u64, now: Awake) -> Option<Throttle> {
+        let (log, free) = (appender.log(), appender.spare_bytes());
+        let budget = log.budget();
+        let (appended_bytes, allowance) =
+            (appender.appended_bytes(), budget.allowance(image_bytes, free));
+        (budget.fits(image_bytes, free) && log.room() < Room::Scarce).then_some(Throttle {
+            log,
+            begun: now,
+            appended_bytes,
+            allowance,
+        })
+    }
+
+    /// The limit for the log, when the walk has `(done, total)` keys. `None`: the disk is so full that writes must be refused.
+    pub(super) fn limit(&self, progress: (u64, u64), now: Awake) -> Option<u64> {
+        let is_full = self.log.room() == Room::Scarce
+            && self.log.free_bytes() < self.log.budget().low_bytes / 8;
+        let released = self.allowance.released(progress, now.ms_since(self.begun));
+        (self.log.is_sound() && !is_full).then(|| self.appended_bytes.saturating_add(released))
+    }
+}

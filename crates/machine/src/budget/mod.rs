@@ -1,0 +1,3 @@
+//! The budget of a host: how its nodes and archives share what it has.
+
+pub mod disk;
