@@ -11,6 +11,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use binlog::{Disk as _, RealDisk};
 
@@ -21,7 +22,10 @@ use crate::needs::needs;
 pub struct SmallDisk {
     holder: Child,
     path: PathBuf,
+    /// The size at which it was mounted.
     bytes: u64,
+    /// The size without [`SmallDisk::shrink`].
+    size: AtomicU64,
 }
 
 impl SmallDisk {
@@ -41,7 +45,7 @@ impl SmallDisk {
         let stdout = holder.stdout.take().expect("it is piped");
         BufReader::new(stdout).read_line(&mut line).expect("a pipe can be read");
         if line == "ready\n" {
-            return Some(SmallDisk { holder, path: path.to_owned(), bytes });
+            return Some(SmallDisk { holder, path: path.to_owned(), bytes, size: bytes.into() });
         }
         let mut why = String::new();
         let mut stderr = holder.stderr.take().expect("it is piped");
@@ -68,16 +72,28 @@ impl SmallDisk {
 
     /// Shrinks the disk to its files plus 64 MiB, because filling gigabytes takes a minute. [`SmallDisk::grow`] restores the size.
     pub fn shrink(&self) {
-        let free = RealDisk.free_bytes(&self.inside()).expect("it has a size");
         // Refused if the files have grown by more meanwhile: the disk is then filled the slow way.
-        self.resize(self.bytes.min(self.bytes - free + (64 << 20)));
+        self.resize(self.size_with(64 << 20));
     }
 
     pub fn grow(&self) {
-        assert!(self.resize(self.bytes), "a tmpfs can grow");
+        assert!(self.resize(self.size.load(Ordering::Relaxed)), "a tmpfs can grow");
     }
 
-    fn resize(&self, bytes: u64) -> bool {
+    /// Makes the disk as large as its files plus `free` bytes. `None`: as large as it was mounted.
+    pub fn leave(&self, free: Option<u64>) {
+        self.size.store(free.map_or(self.bytes, |free| self.size_with(free)), Ordering::Relaxed);
+        self.grow();
+    }
+
+    fn size_with(&self, free: u64) -> u64 {
+        let size = self.size.load(Ordering::Relaxed);
+        let used = size.saturating_sub(RealDisk.free_bytes(&self.inside()).expect("it has a size"));
+        size.min(used + free)
+    }
+
+    /// Returns whether the files fit into the new size.
+    pub fn resize(&self, bytes: u64) -> bool {
         let mut mount = self.command();
         mount.args(["mount", "-o", &format!("remount,size={bytes}")]).arg(&self.path);
         mount.output().expect("nsenter is part of util-linux").status.success()

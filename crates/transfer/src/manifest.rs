@@ -32,6 +32,9 @@ pub(crate) struct Signature {
     pub seen_ms: UnixMs,
     /// The shard's time minus that of the host's clock, ms.
     pub lead_ms: i64,
+    /// The log before this time was removed to make room on the disk. By the clock of the shard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cut_ms: Option<UnixMs>,
 }
 
 /// `image/<op>-<epoch>.json`: written after the image.

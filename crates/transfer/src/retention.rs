@@ -7,13 +7,14 @@
 //!              goes            B stays: the newest before it. So does the log after B,  and whatever a backup names
 //! ```
 //!
-//! To keep within `--space-max` the oldest days go first, of the window and of the backups. A disk that gets full costs only days of the
-//! window, and only if that helps.
+//! To keep within `--space-max` the oldest days go first, of the window and of the backups. [`shortage`] says what goes on a full disk.
 //!
 //! Invariants
 //! - What could be restored in the window can be restored afterwards, and so can each backup that is kept.
 //! - The newest backup that is verified is never removed, nor the newest image with the log after it.
-//! - Only the policy removes a backup: by its age, or by `--space-max` if that bound can be met.
+//! - The policy removes a backup by its age, or by `--space-max` if that bound can be met.
+
+pub(crate) mod shortage;
 
 use std::collections::BTreeSet;
 
@@ -34,25 +35,6 @@ pub(crate) struct Rules {
     pub window_ms: u64,
     /// What the shard may take.
     pub bytes_max: u64,
-    pub shortage: Option<Shortage>,
-}
-
-/// The disk of the store is nearly full.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Shortage {
-    /// So much more should be free.
-    bytes: u64,
-    /// To free less than this does not help.
-    worthwhile_bytes: u64,
-}
-
-impl Shortage {
-    /// A twentieth of a disk should be free. A tenth of that is a help.
-    pub(crate) fn of_disk(free_bytes: u64, total_bytes: u64) -> Option<Shortage> {
-        let reserve = total_bytes / 20;
-        let bytes = reserve.saturating_sub(free_bytes);
-        (bytes > 0).then_some(Shortage { bytes, worthwhile_bytes: bytes.min(reserve / 10) })
-    }
 }
 
 /// What is to go.
@@ -72,7 +54,6 @@ pub(crate) fn removals(catalog: &Catalog, rules: &Rules, now: UnixMs) -> Removal
     let begin = begin(catalog, now);
     let ago = |ms: u64| UnixMs(now.0.saturating_sub(ms.saturating_add(SPARE_MS))).max(begin);
     let (mut window, mut keep) = (ago(rules.window_ms), ago(rules.keep_ms));
-    let by_age = window;
     let bytes = |window, keep| Kept::find(catalog, &line, window, keep).bytes(catalog);
     let excess_bytes = bytes(now, now).saturating_sub(rules.bytes_max);
     let mut shortened = None;
@@ -81,18 +62,14 @@ pub(crate) fn removals(catalog: &Catalog, rules: &Rules, now: UnixMs) -> Removal
         (window, keep) = (window.max(oldest), keep.max(oldest));
         shortened = Some(oldest);
     }
-    // Other bounds cost only log.
-    let without_window = bytes(now, keep);
-    let helps = |shortage: &Shortage| {
-        bytes(by_age, keep).saturating_sub(without_window) >= shortage.worthwhile_bytes
-    };
-    let by_disk = rules.shortage.filter(helps).map(|it| catalog.bytes().saturating_sub(it.bytes));
-    let bytes_max = by_disk.unwrap_or(u64::MAX).min(rules.bytes_max).max(without_window);
+    // A bound that no backup fits into costs only log.
+    let bytes_max = rules.bytes_max.max(bytes(now, keep));
     while window < now && bytes(window, keep) > bytes_max {
         window = window.plus_ms(DAY_MS).min(now);
         shortened = Some(window);
     }
-    let files = Kept::find(catalog, &line, window, keep).others(catalog, &line, now);
+    let is_old = |name: &LogName| name.to.plus_ms(SPARE_MS) < now;
+    let files = Kept::find(catalog, &line, window, keep).others(catalog, &line, is_old);
     Removals { files, shortened, excess_bytes }
 }
 
@@ -152,8 +129,13 @@ impl Kept {
         images.map(|image| image.note.sum.bytes).chain(logs.map(|(_, bytes)| *bytes)).sum()
     }
 
-    /// Everything else.
-    fn others(&self, catalog: &Catalog, line: &Line, now: UnixMs) -> Vec<FileName> {
+    /// Everything else; of the log only the files that are old.
+    fn others(
+        &self,
+        catalog: &Catalog,
+        line: &Line,
+        is_old: impl Fn(&LogName) -> bool,
+    ) -> Vec<FileName> {
         let mut files = catalog.strays.clone();
         for id in catalog.backups.keys().filter(|id| !self.backups.contains(*id)) {
             files.extend([FileName::Check(id.clone()), FileName::Backup(id.clone())]);
@@ -162,7 +144,7 @@ impl Kept {
             let position = image.position;
             files.extend([FileName::ImageNote(position), FileName::Image(position)]);
         }
-        let is_spare = |name: &&LogName| !self.has_log(name) && name.to.plus_ms(SPARE_MS) < now;
+        let is_spare = |name: &&LogName| !self.has_log(name) && is_old(name);
         files.extend(catalog.logs.keys().filter(is_spare).map(|name| FileName::Log(*name)));
         // The newest history has all that the others have.
         let newest = line.history().newest();
@@ -197,7 +179,7 @@ mod tests {
     use crate::sum::Sum;
 
     /// An op a minute, a file every ten.
-    const MINUTE: u64 = 60_000;
+    pub(super) const MINUTE: u64 = 60_000;
     const NO_BOUND: u64 = u64::MAX;
 
     fn log(first: u64) -> LogName {
@@ -254,7 +236,7 @@ mod tests {
         }
     }
 
-    fn checked(outcome: CheckOutcome) -> CheckNote {
+    pub(super) fn checked(outcome: CheckOutcome) -> CheckNote {
         CheckNote {
             check: Check { at_ms: UnixMs(0), outcome, why: None },
             keys: 0,
@@ -263,7 +245,7 @@ mod tests {
     }
 
     /// `count` files of log, images at these ops, and backups of an image up to an op.
-    fn catalog(count: u64, images: &[u64], backups: &[(u64, u64)]) -> Catalog {
+    pub(super) fn catalog(count: u64, images: &[u64], backups: &[(u64, u64)]) -> Catalog {
         let backups =
             backups.iter().map(|(image, opid)| backup(&format!("b{opid}"), *image, *opid));
         Catalog {
@@ -276,8 +258,8 @@ mod tests {
     }
 
     /// What is left after the removals.
-    fn after(catalog: &Catalog, removals: &Removals) -> Catalog {
-        let is_kept = |name: FileName| !removals.files.contains(&name);
+    pub(super) fn after(catalog: &Catalog, files: &[FileName]) -> Catalog {
+        let is_kept = |name: FileName| !files.contains(&name);
         let mut left = catalog.clone();
         left.logs.retain(|name, _| is_kept(FileName::Log(*name)));
         left.images.retain(|image| is_kept(FileName::Image(image.position)));
@@ -290,10 +272,10 @@ mod tests {
     #[test]
     fn the_newest_image_before_the_window_stays() {
         let catalog = catalog(3 * DAY / 10, &[500, 1000, 2000, 4000], &[]);
-        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND, shortage: None };
+        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND };
         // The window begins with op 2820, and an hour is spared.
         let removals = removals(&catalog, &rules, UnixMs(3 * DAY * MINUTE));
-        let left = after(&catalog, &removals);
+        let left = after(&catalog, &removals.files);
         let images: Vec<u64> = left.images.iter().map(|image| image.position.opid).collect();
         assert_eq!((images, removals.shortened), (vec![2000, 4000], None));
         assert_eq!(left.logs.keys().next(), Some(&log(2001)));
@@ -303,15 +285,15 @@ mod tests {
     fn the_cut_at_which_the_image_of_a_shard_ends_stays() {
         let mut catalog = catalog(3 * DAY / 10, &[2000], &[]);
         catalog.images[0].note.slots = Some("0-8191".parse().unwrap());
-        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND, shortage: None };
-        let left = after(&catalog, &removals(&catalog, &rules, UnixMs(3 * DAY * MINUTE)));
+        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND };
+        let left = after(&catalog, &removals(&catalog, &rules, UnixMs(3 * DAY * MINUTE)).files);
         assert_eq!(left.logs.keys().next(), Some(&log(1991)));
     }
 
     #[test]
     fn without_an_older_image_the_whole_log_stays() {
         let catalog = catalog(3 * DAY / 10, &[4000], &[]);
-        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND, shortage: None };
+        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND };
         assert_eq!(removals(&catalog, &rules, UnixMs(3 * DAY * MINUTE)), Removals::default());
     }
 
@@ -322,8 +304,8 @@ mod tests {
         catalog.checks.insert("b505".into(), checked(CheckOutcome::Verified));
         catalog.checks.insert("b1005".into(), checked(CheckOutcome::Verified));
         catalog.checks.insert("b2005".into(), checked(CheckOutcome::Read));
-        let rules = Rules { keep_ms: 0, window_ms: 0, bytes_max: 0, shortage: None };
-        let left = after(&catalog, &removals(&catalog, &rules, UnixMs(3 * DAY * MINUTE)));
+        let rules = Rules { keep_ms: 0, window_ms: 0, bytes_max: 0 };
+        let left = after(&catalog, &removals(&catalog, &rules, UnixMs(3 * DAY * MINUTE)).files);
         assert_eq!(left.backups.keys().collect::<Vec<_>>(), ["b1005"]);
         let images: Vec<u64> = left.images.iter().map(|image| image.position.opid).collect();
         assert_eq!(images, [1000, 4000]);
@@ -333,10 +315,9 @@ mod tests {
     fn the_oldest_days_go_where_there_is_no_room() {
         let images: Vec<u64> = (1..=10).map(|day| day * DAY).collect();
         let catalog = catalog(10 * DAY / 10, &images, &[]);
-        let rules =
-            Rules { keep_ms: 7 * DAY_MS, window_ms: 7 * DAY_MS, bytes_max: 5000, shortage: None };
+        let rules = Rules { keep_ms: 7 * DAY_MS, window_ms: 7 * DAY_MS, bytes_max: 5000 };
         let removals = removals(&catalog, &rules, UnixMs(10 * DAY * MINUTE));
-        let left = after(&catalog, &removals);
+        let left = after(&catalog, &removals.files);
         let bytes = left.logs.values().sum::<u64>() + left.images.len() as u64 * 50;
         assert!(bytes <= 5000 && bytes > 5000 - 1600, "{bytes}");
         assert!(removals.shortened.is_some());
@@ -356,23 +337,15 @@ mod tests {
     fn nothing_goes_to_make_room_in_vain() {
         let (catalog, now) = (ten_days(), UnixMs(10 * DAY * MINUTE));
         let (keep_ms, window_ms) = (30 * DAY_MS, 30 * DAY_MS);
-        let check = |bytes_max, shortage| {
-            let removals =
-                removals(&catalog, &Rules { keep_ms, window_ms, bytes_max, shortage }, now);
-            let left = after(&catalog, &removals);
+        let check = |bytes_max| {
+            let removals = removals(&catalog, &Rules { keep_ms, window_ms, bytes_max }, now);
+            let left = after(&catalog, &removals.files);
             (left.backups.len(), left.logs.len() as u64 * 10 / DAY, removals.excess_bytes)
         };
         // A day of log takes 1440 bytes, a backup 50.
-        assert_eq!(check(NO_BOUND, Shortage::of_disk(5_000, 100_000)), (10, 10, 0));
-        assert_eq!(check(NO_BOUND, Shortage::of_disk(3_000, 100_000)), (10, 8, 0));
-        assert_eq!(check(NO_BOUND, Shortage::of_disk(0, 1_000_000)), (10, 0, 0));
-        assert_eq!(
-            check(NO_BOUND, Shortage::of_disk(0, 100_000_000)),
-            (10, 10, 0),
-            "others fill it"
-        );
-        assert_eq!(check(5_000, None), (3, 3, 0));
-        assert_eq!(check(40, None), (10, 0, 10), "no backup would fit");
+        assert_eq!(check(NO_BOUND), (10, 10, 0));
+        assert_eq!(check(5_000), (3, 3, 0));
+        assert_eq!(check(40), (10, 0, 10), "no backup would fit");
     }
 
     proptest! {
@@ -399,8 +372,8 @@ mod tests {
             }
             let now = UnixMs(count * 10 * MINUTE);
             let (keep_ms, window_ms) = (keep_hours * 60 * MINUTE, window_hours * 60 * MINUTE);
-            let rules = Rules { keep_ms, window_ms, bytes_max: NO_BOUND, shortage: None };
-            let left = after(&catalog, &removals(&catalog, &rules, now));
+            let rules = Rules { keep_ms, window_ms, bytes_max: NO_BOUND };
+            let left = after(&catalog, &removals(&catalog, &rules, now).files);
             let (before, line) = (catalog.line(), left.line());
             for opid in (now.0.saturating_sub(window_ms) / MINUTE).max(1)..=count * 10 {
                 let was_there = before.route(opid, &[]).is_ok();

@@ -107,7 +107,7 @@ mod tests {
     const DAY_MS: u64 = 24 * 3_600_000;
 
     fn sign(store: &Store, folder: ShardFolder, day: u64) {
-        let signature = Signature { seen_ms: UnixMs(day * DAY_MS), lead_ms: 0 };
+        let signature = Signature { seen_ms: UnixMs(day * DAY_MS), ..Signature::default() };
         let text = serde_json::to_vec(&signature).unwrap();
         store.put(&folder.file(&FileName::Shard), &text).unwrap();
     }

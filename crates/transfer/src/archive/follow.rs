@@ -24,6 +24,8 @@ use crate::sum::Summed;
 const STRETCH_BYTES: u64 = 16 << 20;
 /// Files in a row before images and backups have their turn.
 const STRETCHES_COUNT_MAX: usize = 256;
+/// The same on a short disk, where only images let old files go.
+const STRETCHES_COUNT_MAX_IF_SHORT: usize = 8;
 
 /// Where archiving goes on.
 enum Start {
@@ -60,7 +62,10 @@ impl Archiver {
                 return Ok(self.behind.is_some_and(|behind| behind.is_whole));
             }
         }
-        for _ in 0..STRETCHES_COUNT_MAX {
+        for count in 0..STRETCHES_COUNT_MAX {
+            if count >= STRETCHES_COUNT_MAX_IF_SHORT && self.disk.short.is_some() {
+                break;
+            }
             let Some(place) = self.place else { break };
             let stretch = match self.log.next(survey, place, STRETCH_BYTES)? {
                 Next::Stretch(stretch) => stretch,
@@ -187,6 +192,8 @@ impl Archiver {
         if self.listing.catalog.logs.contains_key(&stretch.name) {
             return Ok(true);
         }
+        self.make_room(stretch.bytes)?;
+        self.stored_bytes += stretch.bytes;
         self.add_log(survey, &stretch.name, stretch.bytes)
     }
 
@@ -247,8 +254,11 @@ impl Archiver {
             if !run.is_due(occasion) {
                 break;
             }
-            // Without the log they stay as they are.
-            if run.files > 1 && !self.add_log(survey, &run.name, run.bytes)? {
+            // Without the log, or without room, they stay as they are.
+            if run.files > 1
+                && self.make_room(run.bytes).is_ok()
+                && !self.add_log(survey, &run.name, run.bytes)?
+            {
                 let (first, last) = (run.name.first, run.name.last);
                 tracing::debug!(%first, %last, "small files stay: the log is gone");
             }

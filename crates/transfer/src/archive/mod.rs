@@ -5,7 +5,8 @@
 //!        ---> log        what is new, into a small file; one file for many small ones
 //!        ---> images     when there is none to begin with, when the log since is long, for each backup
 //!        ---> backups    a manifest, when the log has digests
-//!        ---> tidying    what is too old, or has no room
+//!        ---> tidying    what is too old
+//!   before each write: room on the disk
 //! ```
 //!
 //! Nothing is remembered elsewhere than in the store: after any death the next archiver lists what is there, and goes on.
@@ -21,6 +22,7 @@ mod follow;
 mod merge;
 mod past;
 mod renew;
+mod room;
 mod tidy;
 mod upload;
 
@@ -28,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::{ArchiveOrder, ArchiveState, LogNeed, NodeArchive, Point};
 use backup::Pending;
@@ -36,6 +38,7 @@ use base::{ClusterId, Epoch, NodeId, Position, ShardId, UnixMs};
 use binlog::{Checkpoint, History, Survey};
 use follow::Behind;
 use merge::Occasion;
+use room::{DiskUse, Offers};
 
 use crate::LOG_DIRECTORY;
 use crate::catalog::{Image, Line, Span};
@@ -53,20 +56,28 @@ const LOG_BYTES_MAX: u64 = 1 << 30;
 const LOG_PER_IMAGE: u64 = 4;
 /// The log of a node that is being started or cut may not be readable for a moment: only this many failures in a row are told.
 const PATIENCE: u32 = 3;
+/// On a short disk this many failures are tried again after a second.
+const QUICK_RETRIES: u32 = 10;
+/// Several shards can be restored only at a cut, and the first cut after an image comes within this time, ms.
+const FIRST_CUT_MS: u64 = 3_000;
 const GAPS_TOLD: usize = 16;
 const BACKUPS_TOLD: usize = 64;
 
-/// The images that all archives of a host are uploading: each takes memory, and a part of the disk's time.
+/// What all archives of a host share.
 #[derive(Clone, Debug, Default)]
-pub struct Uploads(Arc<AtomicUsize>);
+pub struct Uploads {
+    /// The images that are being uploaded: each takes memory, and a part of the disk's time.
+    count: Arc<AtomicUsize>,
+    offers: Offers,
+}
 
 impl Uploads {
     const COUNT_MAX: usize = 2;
 
     /// `None`: there are enough. One lasts until it is dropped.
     fn begin(&self) -> Option<Uploading> {
-        let before = self.0.fetch_add(1, Ordering::Relaxed);
-        let uploading = Uploading(Arc::clone(&self.0));
+        let before = self.count.fetch_add(1, Ordering::Relaxed);
+        let uploading = Uploading(Arc::clone(&self.count));
         (before < Uploads::COUNT_MAX).then_some(uploading)
     }
 }
@@ -107,8 +118,11 @@ pub struct Archiver {
     is_unsure: bool,
     /// The store has no room.
     is_full: bool,
-    /// The disk of the store was nearly full at the last tidying.
-    is_disk_short: bool,
+    disk: DiskUse,
+    /// See [`Signature::cut_ms`].
+    cut_at: Option<UnixMs>,
+    /// Bytes of records that the last look has stored.
+    stored_bytes: u64,
     /// What `instance.json` says. `None`: it is to be read again.
     described: Option<About>,
     log: NodeLog,
@@ -138,7 +152,7 @@ pub struct Archiver {
     renewed_at: Option<UnixMs>,
     /// Files that are to be removed later, since when that was seen.
     replaced: BTreeMap<FileName, UnixMs>,
-    /// For want of room there is nothing before this time.
+    /// To keep within `--space-max` there is nothing before this time.
     shortened: Option<UnixMs>,
     /// In a row.
     failures: u32,
@@ -180,7 +194,9 @@ impl Archiver {
             lost_backups: BTreeMap::new(),
             is_unsure: false,
             is_full: false,
-            is_disk_short: false,
+            disk: DiskUse::default(),
+            cut_at: None,
+            stored_bytes: 0,
             described: None,
             log: NodeLog::new(dir.join(LOG_DIRECTORY)),
             is_at_rest: false,
@@ -215,7 +231,7 @@ impl Archiver {
 
     /// Does what there is to do. `now`: by the clock of this host.
     pub fn look(&mut self, now: UnixMs) {
-        self.looked_at = now;
+        (self.looked_at, self.stored_bytes) = (now, 0);
         match self.work(now) {
             Ok(()) => (self.failures, self.error, self.is_full) = (0, None, false),
             Err(error) => self.note(&error),
@@ -227,11 +243,24 @@ impl Archiver {
         self.failures == 0 && (self.order.is_awaited || self.backup.is_some())
     }
 
+    /// The longest pause before the next look. A busy node keeps its log until that look, which takes its disk.
+    pub(crate) fn pause_max(&self) -> Duration {
+        // Room may be back as soon as a checkpoint is complete.
+        let awaits_room = self.disk.awaits_nodes()
+            || self.disk.short.is_some() && (1..=QUICK_RETRIES).contains(&self.failures);
+        match self.stored_bytes >> 20 {
+            64.. => Duration::ZERO,
+            0..4 if self.image.is_none() && !awaits_room => Duration::MAX,
+            _ => Duration::from_secs(1),
+        }
+    }
+
     fn work(&mut self, now: UnixMs) -> Result<(), TransferError> {
         let begun = Instant::now();
         self.compare(now)?;
         // Nothing can be written to a store that is full, until this has made room.
         self.tidy(now)?;
+        self.make_room(0)?;
         self.describe(now)?;
         self.sign(now)?;
         self.keep_past(now)?;
@@ -253,15 +282,16 @@ impl Archiver {
         if is_whole {
             self.whole_at = Some((now, begun));
         }
-        let is_image_under_way = self.is_image_under_way(&survey)?;
+        let is_image_under_way = self.is_image_under_way(&survey);
         // A backup is reported only after the look that has written its manifest.
         let occasion =
             if self.backup.is_some() { Occasion::BackupWaits } else { Occasion::Routine };
-        if !is_image_under_way {
+        if matches!(is_image_under_way, Ok(false)) {
             self.back_up(&survey)?;
         }
+        // The node may drop its archived log even if there is no room for an image.
         self.merge(&survey, occasion)?;
-        self.is_at_rest = is_whole && !is_image_under_way && occasion == Occasion::Routine;
+        self.is_at_rest = !is_image_under_way? && is_whole && occasion == Occasion::Routine;
         Ok(())
     }
 
@@ -276,9 +306,15 @@ impl Archiver {
         UnixMs(line.to_shard(self.looked_at).0.saturating_sub(window_ms))
     }
 
+    /// The log before this time was removed to make room on the disk.
+    fn cut_at(&self) -> Option<UnixMs> {
+        self.cut_at.max(self.listing.catalog.signature.and_then(|signature| signature.cut_ms))
+    }
+
     /// The spans from the one on in which the recovery window begins. Older spans are backups: no log should be between them.
     fn spans_in_window<'l>(&self, line: &'l Line) -> &'l [Span] {
-        let (spans, begin) = (line.spans(), self.window_begin(line));
+        let begin = self.window_begin(line).max(self.cut_at().unwrap_or_default());
+        let spans = line.spans();
         &spans[spans.iter().rposition(|span| span.from.at_ms <= begin).unwrap_or(0)..]
     }
 
@@ -321,16 +357,16 @@ impl Archiver {
         Ok(())
     }
 
-    /// Signs the archive: each day, so that nobody takes it for that of a deleted instance, and when the clock was set.
+    /// Signs the archive: each day, so that nobody takes it for that of a deleted instance, when the clock was set, and after a cut.
     fn sign(&mut self, now: UnixMs) -> Result<(), TransferError> {
-        let lead_ms = binlog::read_lead(self.log.path());
+        let (lead_ms, cut_ms) = (binlog::read_lead(self.log.path()), self.cut_at());
         if let Some(known) = self.listing.catalog.signature
-            && known.lead_ms == lead_ms
+            && (known.lead_ms, known.cut_ms) == (lead_ms, cut_ms)
             && !is_due(Some(known.seen_ms), SIGN_EVERY_MS, now)
         {
             return Ok(());
         }
-        let signature = Signature { seen_ms: now, lead_ms };
+        let signature = Signature { seen_ms: now, lead_ms, cut_ms };
         let text = serde_json::to_vec(&signature).expect("a description is JSON");
         self.store.put(&self.listing.folder.file(&FileName::Shard), &text)?;
         self.listing.catalog.signature = Some(signature);
@@ -352,6 +388,7 @@ impl Archiver {
         }
         let Some(checkpoint) = self.due_image(survey) else { return Ok(false) };
         if let Some(uploading) = self.uploads.begin() {
+            self.make_room(checkpoint.bytes)?;
             self.tell_history(checkpoint.position.opid)?;
             let (store, folder) = (Arc::clone(&self.store), self.listing.folder);
             let directory = survey.path.clone();
@@ -384,13 +421,15 @@ impl Archiver {
         if line.images().iter().any(|image| newer.contains(&image.position.opid)) {
             return None;
         }
-        let is_in_reach = line.spans().last().is_some_and(|span| span.to.position == line.end());
+        let is_in_reach = line.spans().last().is_some_and(|span| span.to.position == line.end())
+            && place <= line.end().opid;
         let last = line.images().last();
         let (last, image_bytes) =
             last.map_or((0, 0), |image| (image.position.opid, image.note.sum.bytes));
         let since = line.legs().iter().filter(|leg| leg.last > last);
         let log_bytes: u64 = since.map(|leg| leg.bytes).sum();
-        let is_long = log_bytes > LOG_BYTES_MAX.max(image_bytes.saturating_mul(LOG_PER_IMAGE));
+        let is_long = log_bytes > LOG_BYTES_MAX.max(image_bytes.saturating_mul(LOG_PER_IMAGE))
+            || self.needs_image_for_room(log_bytes, newest.bytes);
         (digests.is_some() || !is_in_reach || is_long).then(|| newest.clone())
     }
 
@@ -411,10 +450,14 @@ impl Archiver {
         let told = |point: Point| Point { at_ms: line.to_system(point.at_ms), ..point };
         let spans = self.spans_in_window(&line);
         let reach = spans.first().zip(spans.last()).map(|(first, last)| {
-            let (from, mut to) = (told(first.from), told(last.to));
-            if to.position == line.end() {
+            let (mut from, mut to) = (told(first.from), told(last.to));
+            if to.position == line.end() && self.place.is_none_or(|it| it.opid <= to.position.opid)
+            {
                 // Nothing was written since.
                 to.at_ms = self.whole_at.map_or(to.at_ms, |(at, _)| at.max(to.at_ms));
+            }
+            if self.cut_at().is_some() && self.order.instance.shards.len() > 1 {
+                from.at_ms = from.at_ms.plus_ms(FIRST_CUT_MS).min(to.at_ms);
             }
             (from, to)
         });

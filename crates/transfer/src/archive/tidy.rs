@@ -1,14 +1,14 @@
-//! What the archive removes, and how much room it may take.
+//! What the archive removes by its policy, and what it warns of.
 
 use base::UnixMs;
 use base::calendar::DateTime;
-use base::text::size;
+use base::text::{lasted, size};
 
 use super::{Archiver, is_due};
 use crate::catalog::Line;
 use crate::error::TransferError;
 use crate::names::FileName;
-use crate::retention::{Removals, Rules, SPARE_MS, Shortage, removals};
+use crate::retention::{Removals, Rules, SPARE_MS, removals};
 use crate::store::StoreError;
 
 /// How often, ms; where the store is full, it is done more often.
@@ -21,15 +21,12 @@ impl Archiver {
     /// Removes what is not needed any more, from time to time.
     pub(super) fn tidy(&mut self, now: UnixMs) -> Result<(), TransferError> {
         let every_ms = if self.is_full { EVERY_MS_IF_FULL } else { EVERY_MS };
-        // The warning about a full disk ends as soon as there is room.
-        let has_room_again = self.is_disk_short && self.rules()?.shortage.is_none();
-        if !has_room_again && !is_due(self.tidied_at, every_ms, now) {
+        if !is_due(self.tidied_at, every_ms, now) {
             return Ok(());
         }
         self.tidied_at = Some(now);
         self.store.clean(&self.listing.folder.to_string())?;
-        let rules = self.rules()?;
-        self.is_disk_short = rules.shortage.is_some();
+        let rules = self.rules();
         let line = self.listing.catalog.line();
         // The time of a shard goes on where the clock of a host is set wrong.
         let Some(newest) = line.spans().last().map(|span| span.to.at_ms) else { return Ok(()) };
@@ -55,7 +52,7 @@ impl Archiver {
         }
         let logs = &self.listing.catalog.logs;
         self.sums.retain(|name, _| logs.contains_key(name));
-        let is_bounded = rules.bytes_max < u64::MAX || rules.shortage.is_some();
+        let is_bounded = rules.bytes_max < u64::MAX;
         self.reached_back_to = self.reached_back_to.filter(|_| shortened.is_none());
         // The warning ends when the days that were removed have left the window.
         let begin = self.window_begin(&line);
@@ -67,7 +64,7 @@ impl Archiver {
 
     /// Removes files in their order, up to the first one that the store does not remove; returns that one. Files of log stay for a while,
     /// as a recovery may have looked before others took their place, unless there `is_need` of room.
-    fn remove(
+    pub(super) fn remove(
         &mut self,
         files: Vec<FileName>,
         is_need: bool,
@@ -112,7 +109,7 @@ impl Archiver {
         policy.keep_seconds.max(policy.window_seconds).saturating_mul(1000)
     }
 
-    fn rules(&self) -> Result<Rules, TransferError> {
+    fn rules(&self) -> Rules {
         let policy = &self.order.policy;
         // Each shard has an equal part.
         let shards = u64::try_from(self.order.instance.shards.len()).unwrap_or(1).max(1);
@@ -120,25 +117,37 @@ impl Archiver {
             0 => u64::MAX,
             all => all / shards,
         };
-        let room = self.store.room()?;
-        let shortage = room.and_then(|room| Shortage::of_disk(room.free_bytes, room.total_bytes));
         let ms = |seconds: u64| seconds.saturating_mul(1000);
         let (keep_ms, window_ms) = (ms(policy.keep_seconds), ms(policy.window_seconds));
-        Ok(Rules { keep_ms, window_ms, bytes_max, shortage })
+        Rules { keep_ms, window_ms, bytes_max }
     }
 
     /// What a person should know, although the archive goes on.
     pub(super) fn warnings(&self, line: &Line) -> Vec<String> {
         let told = |at: UnixMs| DateTime::of(line.to_system(at));
-        let shortened = self.shortened.map(|since| {
+        let begin = self.spans_in_window(line).first().map(|span| span.from.at_ms);
+        let cut_at = self.cut_at().filter(|at| {
+            self.disk.short.is_some() && !self.has_no_window() && *at > self.window_begin(line)
+        });
+        let shortened = self.shortened.max(cut_at).map(|since| {
             // Without a newer image the log stays, even where it has no room.
             let begin = line.spans().last().map_or(since, |span| span.from.at_ms);
+            // As of the last removal, so that the text does not change with each look.
+            let signed_at = self.listing.catalog.signature.map(|signature| signature.seen_ms);
+            let at = line.to_shard(signed_at.max(self.tidied_at).unwrap_or(self.looked_at));
             format!(
-                "there is no room for all that should be kept: the log before {} has gone",
-                told(begin)
+                "there is no room for all that should be kept: the log before {} has gone, so the recovery window is about {} instead of {}",
+                told(begin),
+                lasted(at.0.saturating_sub(begin.0) / 1000),
+                lasted(self.order.policy.window_seconds),
             )
         });
-        let begin = self.spans_in_window(line).first().map(|span| span.from.at_ms);
+        let removed = (self.disk.removed_backups > 0).then(|| {
+            format!(
+                "older backups were removed to make room for the nodes: {}",
+                self.disk.removed_backups
+            )
+        });
         let promised = self.reached_back_to.map(|at| at.max(self.window_begin(line)));
         let lost = promised.zip(begin).filter(|(promised, begin)| promised < begin);
         let lost = lost.filter(|_| !self.has_no_window()).map(|(promised, begin)| {
@@ -150,9 +159,10 @@ impl Archiver {
             )
         });
         let damaged = self.listing.damaged.first().map(|file| format!("{file} cannot be read"));
-        let short = "the disk of the store is more than 95 % full. Free some space: backups are not removed for that";
-        let short = self.is_disk_short.then(|| short.to_owned());
-        let all = shortened.into_iter().chain(lost).chain(self.lost_backups_warning(line));
+        let short = "the disk of the store is more than 95 % full. Free some space";
+        let short = self.disk.short.filter(|disk| disk.is_nearly_full()).map(|_| short.to_owned());
+        let all =
+            shortened.into_iter().chain(removed).chain(lost).chain(self.lost_backups_warning(line));
         let all = all.chain(damaged).chain(short);
         all.chain(self.tidy_warnings.iter().cloned()).collect()
     }

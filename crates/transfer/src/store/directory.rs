@@ -8,7 +8,7 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -118,6 +118,7 @@ impl Directory {
         Ok(Room {
             free_bytes: system.f_bavail.saturating_mul(system.f_frsize),
             total_bytes: system.f_blocks.saturating_mul(system.f_frsize),
+            device: fs::metadata(there)?.dev(),
         })
     }
 }

@@ -132,6 +132,8 @@ pub struct Found {
 pub struct Room {
     pub free_bytes: u64,
     pub total_bytes: u64,
+    /// The device number of the file system.
+    pub device: u64,
 }
 
 #[derive(Debug)]

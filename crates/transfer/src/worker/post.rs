@@ -190,7 +190,8 @@ impl Keeper {
                 let (state, at) = (Some(archiver.state()), Some(Instant::now()));
                 self.tell(shared, Told { state, unchecked: archiver.unchecked(), at, changes });
                 urgent_since = urgent_since.or(at).filter(|_| archiver.is_urgent());
-                thread::park_timeout(pause(urgent_since.map(|since| since.elapsed())));
+                let pause = pause(urgent_since.map(|since| since.elapsed()));
+                thread::park_timeout(pause.min(archiver.pause_max()));
             }
         }
     }
