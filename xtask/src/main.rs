@@ -6,6 +6,7 @@ mod alarms;
 mod awake;
 mod bench;
 mod bounds;
+mod busy_cache;
 mod clients;
 mod compat;
 mod crash_states;
@@ -50,6 +51,7 @@ enum Task {
     /// Write the table of docs/alarms.md
     AlarmTable,
     Bench(bench::Options),
+    BusyCache(busy_cache::Options),
     /// Print the largest circle of imports in each crate that has layers
     Circles,
     Clients(clients::Options),
@@ -105,6 +107,7 @@ fn main() -> ExitCode {
         Task::Alarms(options) => alarms::run(root, options),
         Task::AlarmTable => pages::alarms::PAGE.write(root),
         Task::Bench(options) => awake::during(|| bench::run(root, options)),
+        Task::BusyCache(options) => busy_cache::run(root, options),
         Task::Circles => tidy::print_circles(root),
         Task::Clients(options) => clients::run(root, options),
         Task::Commands => pages::commands::PAGE.write(root),

@@ -15,6 +15,7 @@
 
 mod auto_groups;
 mod batches;
+mod churn;
 mod config_servers;
 mod definitions;
 mod faults;

@@ -15,8 +15,8 @@ use super::interruptions::{self, Interruption};
 use super::ledger::Window;
 use super::operator::Operator;
 use super::{
-    INSTANCE, PORT, auto_groups, hosts, import, instance, locked, lost_zone, migration, upgrade,
-    values,
+    INSTANCE, PORT, auto_groups, churn, hosts, import, instance, locked, lost_zone, migration,
+    upgrade, values,
 };
 
 pub(super) struct Operation {
@@ -52,6 +52,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
         what: "a group forms by itself and dissolves, under the bank",
         weight: 3,
         run: |one| auto_groups::run(one, RESTORED_PORTS[0]),
+    },
+    Operation {
+        name: "churn",
+        what: "a cache writes more than the disks have free",
+        weight: 1,
+        run: |one| churn::run(one, RESTORED_PORTS[0]),
     },
     Operation { name: "backup", what: "a backup", weight: 2, run: |one| backup(one).map(drop) },
     Operation { name: "restore", what: "a backup becomes a new instance", weight: 3, run: restore },
