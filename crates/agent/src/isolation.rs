@@ -145,8 +145,13 @@ impl Root {
     pub(crate) fn admit(&self, pid: u32, instance: Option<&str>) {
         let Ok(root) = &self.0 else { return };
         let name = instance.map_or(WORKER_GROUP.to_owned(), |name| format!("{PREFIX}{name}"));
-        if let Err(error) = create(root, &name).and_then(|group| enter(&group, &pid.to_string())) {
-            tracing::warn!(%error, pid, "a process stays in the control group of the agent");
+        let mut done = create(root, &name).and_then(|group| enter(&group, &pid.to_string()));
+        if instance.is_some() {
+            // At the bound of the instance, Linux kills this process before any node.
+            done = done.and(write(Path::new(&format!("/proc/{pid}/oom_score_adj")), "1000"));
+        }
+        if let Err(error) = done {
+            tracing::warn!(%error, pid, "a process is not confined to its control group");
         }
     }
 }

@@ -115,6 +115,16 @@ pub struct Session {
 }
 
 impl Session {
+    /// `maxmemory-clients` spares the links of the cluster, of proxies and of replication.
+    pub(crate) fn may_be_evicted(&self) -> bool {
+        !(self.no_evict
+            || self.is_proxied
+            || self.is_internal
+            || self.is_replica()
+            || self.is_master
+            || self.is_monitor)
+    }
+
     /// The version that this client sees. A master, the console and a migration depend on the baseline.
     #[inline]
     pub(crate) fn version(&self, configured: RedisVersion) -> RedisVersion {

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use base::UnixMs;
 use net::Token;
-use protocol::memory::ClientBound;
 use tracing::warn;
 
 use crate::client::Session;
@@ -155,70 +154,59 @@ impl Executor {
     }
 
     fn counted_bytes(&self, session: &Session) -> u64 {
-        let bytes = || client_list::memory_bytes(session, &self.node.front.net) as u64;
         match self.node.env.config.settings().client_bound {
-            None if !session.is_proxied => bytes(),
-            Some(_) if may_be_closed(session) => ClientBound::counted(bytes()),
-            None | Some(_) => 0,
+            Some(_) => self.backlog_bytes(session),
+            None if session.is_proxied => 0,
+            None => client_list::memory_bytes(session, &self.node.front.net) as u64,
         }
     }
 
     /// Closes clients if those that have been measured exceed `maxmemory-clients`.
     pub(crate) fn bound_measured(&mut self) {
-        let bound = self.node.env.config.settings().maxmemory_clients;
-        let is_due = self.node.front.clients.is_measure_due();
-        if bound > 0 && (is_due || self.is_beyond(bound)) {
-            self.bound_clients();
-        }
-    }
-
-    fn is_beyond(&self, bound: u64) -> bool {
-        let excess = self.node.front.clients.noted_bytes().saturating_sub(bound);
-        // With `auto`, an excess that was allowed is checked again only at the next beat.
-        excess > 0
-            && (self.node.env.config.settings().measures_all_clients
-                || excess > self.node.eviction.clients_that_stay)
-    }
-
-    /// The beat's check of `maxmemory-clients`. With `auto` it walks over the clients only while some are large.
-    pub(crate) fn check_clients(&mut self) {
         let settings = self.node.env.config.settings();
-        if settings.measures_all_clients
-            || self.node.front.clients.noted_bytes() > settings.maxmemory_clients
-        {
+        let bound = settings.maxmemory_clients;
+        let is_due = self.node.front.clients.is_measure_due();
+        if bound == 0 {
+            return;
+        }
+        if let Some(auto) = settings.client_bound {
+            self.bound_backlog(auto);
+        } else if is_due || self.node.front.clients.noted_bytes() > bound {
             self.bound_clients();
-        } else {
-            self.node.eviction.clients_that_stay = 0;
         }
     }
 
     /// `maxmemory-clients`: closes the clients that use most, until the others fit.
-    fn bound_clients(&mut self) {
+    pub(crate) fn bound_clients(&mut self) {
         let settings = self.node.env.config.settings();
-        let (bound, auto) = (settings.maxmemory_clients, settings.client_bound);
-        if bound == 0 {
+        let bound = settings.maxmemory_clients;
+        if let Some(auto) = settings.client_bound {
+            return self.close_stalled(auto);
+        } else if bound == 0 {
             return;
         }
         let measured: Vec<(u64, Token, bool)> = (self.node.front.clients.iter())
-            .map(|session| (self.counted_bytes(session), session.token, may_be_closed(session)))
+            .map(|session| (self.counted_bytes(session), session.token, session.may_be_evicted()))
             .collect();
         for (bytes, token, _) in &measured {
             self.node.front.clients.note_bytes(*token, *bytes);
         }
-        let closable = measured.into_iter().filter(|(bytes, _, may_go)| *may_go && *bytes > 0);
-        let mut largest = Vec::from_iter(closable.map(|(bytes, token, _)| (bytes, token)));
+        let mut largest: Vec<(u64, Token)> =
+            measured.into_iter().filter(|(.., may_go)| *may_go).map(|(b, t, _)| (b, t)).collect();
         largest.sort_unstable();
-        while let Some((bytes, token)) = largest.pop() {
-            let sum = self.node.front.clients.noted_bytes();
-            if !auto.map_or(sum > bound, |auto| auto.is_exceeded(sum, bytes)) {
-                break;
-            }
-            warn!(bytes, "client closed: all clients together exceed maxmemory-clients");
-            self.node.env.counters.evicted_clients += 1;
-            self.node.front.disconnect(&mut self.keys, token);
+        while self.node.front.clients.noted_bytes() > bound
+            && let Some((bytes, token)) = largest.pop()
+        {
+            self.evict_client(token, bytes);
         }
         let beyond = self.node.front.clients.noted_bytes().saturating_sub(bound);
         self.node.eviction.clients_that_stay = beyond;
+    }
+
+    pub(crate) fn evict_client(&mut self, token: Token, bytes: u64) {
+        warn!(bytes, "client closed: all clients together exceed maxmemory-clients");
+        self.node.env.counters.evicted_clients += 1;
+        self.node.front.disconnect(&mut self.keys, token);
     }
 
     /// Closes a client that does not take its replies fast enough.
@@ -263,16 +251,6 @@ impl Executor {
             self.node.front.disconnect(&mut self.keys, token);
         }
     }
-}
-
-/// `maxmemory-clients` spares the links of the cluster, of proxies and of replication.
-fn may_be_closed(session: &Session) -> bool {
-    !(session.no_evict
-        || session.is_proxied
-        || session.is_internal
-        || session.is_replica()
-        || session.is_master
-        || session.is_monitor)
 }
 
 /// `timeout` closes clients that neither wait for something nor belong to the cluster or to a proxy.

@@ -93,6 +93,12 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// The value while clients are within their bound.
+    pub(crate) fn output_per_turn(bound: Option<protocol::memory::ClientBound>) -> usize {
+        let half = bound.and_then(|bound| usize::try_from(bound.all_bytes / 2).ok());
+        half.map_or(OUTPUT_PER_TURN, |half| half.min(OUTPUT_PER_TURN))
+    }
+
     /// The bound of the output of a client that is neither a replica nor unknown.
     #[inline]
     pub fn output(&self, is_subscribed: bool) -> OutputLimit {
@@ -120,9 +126,7 @@ impl Limits {
             output_pubsub: OutputLimit::of(settings.output_limits.pubsub),
             output_replica: OutputLimit::of(settings.output_limits.replica),
             maxmemory: settings.maxmemory,
-            output_per_turn: settings.client_bound.map_or(OUTPUT_PER_TURN, |bound| {
-                OUTPUT_PER_TURN.min(usize::try_from(bound.all_bytes / 2).unwrap_or(usize::MAX))
-            }),
+            output_per_turn: Limits::output_per_turn(settings.client_bound),
             hz: settings.hz,
             databases: settings.databases,
             latency_threshold,

@@ -85,8 +85,7 @@ pub struct Executor {
     held: Vec<Token>,
     /// Clients whose next command waits until a key has been moved to another server.
     held_for_keys: Vec<Token>,
-    /// Links of proxies that wait until their replies are sent.
-    held_for_output: Vec<Token>,
+    backlog: backlog::Backlog,
     batch: Batch,
     scratch: Vec<u8>,
     /// Turns in a row that have left their effects in the open batch of the log.
@@ -125,7 +124,7 @@ impl Executor {
             has_short_requests: false,
             held: Vec::new(),
             held_for_keys: Vec::new(),
-            held_for_output: Vec::new(),
+            backlog: backlog::Backlog::default(),
             batch: Batch::default(),
             scratch: Vec::new(),
             turns_open: 0,
@@ -185,7 +184,7 @@ impl Executor {
         } else if is_cleaning_up || self.has_more_to_say() || self.keys.waits_for_log {
             // The last: the log has caught up since the turn began, and commands are still held for it.
             Duration::ZERO
-        } else if !self.held_for_output.is_empty() {
+        } else if !self.backlog.held.is_empty() {
             backlog::PATIENCE
         } else {
             let tick = monotonic_clock();
@@ -691,7 +690,7 @@ impl Executor {
             let held = std::mem::take(&mut self.held);
             self.release_held(&held);
         }
-        if !self.held_for_output.is_empty() {
+        if !self.backlog.held.is_empty() {
             self.release_drained();
         }
         self.end_migrations();
@@ -720,7 +719,7 @@ impl Executor {
             self.node.front.failed_handshakes.tell(monotonic_clock());
             self.node.front.web_requests.tell(monotonic_clock());
             self.node.front.note_refused(&mut self.node.env);
-            self.check_clients();
+            self.bound_clients();
             self.node.front.bound_tracking(&mut self.node.env, self.keys.rng());
             self.keep_lead();
             self.begin_expiry_cycle();

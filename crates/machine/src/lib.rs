@@ -26,6 +26,15 @@ pub struct Memory {
     pub available_bytes: u64,
 }
 
+impl Memory {
+    fn min(self, other: Memory) -> Memory {
+        Memory {
+            total_bytes: self.total_bytes.min(other.total_bytes),
+            available_bytes: self.available_bytes.min(other.available_bytes),
+        }
+    }
+}
+
 /// The part of the machine's CPUs that a container or a unit has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CpuShare {
@@ -40,6 +49,18 @@ pub fn memory() -> Option<Memory> {
     Files(&read).memory()
 }
 
+/// As [`memory`], and also under the bound that the agent has given the group of this process.
+pub fn own_memory() -> Option<Memory> {
+    let (files, host) = (Files(&read), memory()?);
+    Some(own_group().and_then(|group| files.memory_of(&group)).map_or(host, |it| it.min(host)))
+}
+
+/// The folder of this process's group of version 2.
+fn own_group() -> Option<PathBuf> {
+    let membership = read(Path::new("/proc/self/cgroup"));
+    Some(Path::new(GROUPS).join(membership.lines().find_map(|it| it.strip_prefix("0::/"))?))
+}
+
 /// How many processes Linux has killed for lack of memory: in the unit or the container, or else on the machine.
 pub fn oom_kills() -> Option<u64> {
     Files(&read).oom_kills()
@@ -47,8 +68,7 @@ pub fn oom_kills() -> Option<u64> {
 
 /// The folder of the group of an instance, if the caller is the worker of an agent that has such groups.
 pub fn group_of_instance(name: &str) -> Option<PathBuf> {
-    let membership = read(Path::new("/proc/self/cgroup"));
-    let own = Path::new(GROUPS).join(membership.lines().find_map(|it| it.strip_prefix("0::/"))?);
+    let own = own_group()?;
     own.ends_with(WORKER_GROUP).then(|| own.with_file_name(format!("{INSTANCE_GROUP}{name}")))
 }
 
@@ -84,10 +104,7 @@ impl Files<'_> {
             available_bytes: parse_proc_bytes(&meminfo, "MemAvailable:")?,
         };
         let groups = self.groups("memory").into_iter();
-        Some(groups.filter_map(|group| self.memory_of(&group)).fold(machine, |a, b| Memory {
-            total_bytes: a.total_bytes.min(b.total_bytes),
-            available_bytes: a.available_bytes.min(b.available_bytes),
-        }))
+        Some(groups.filter_map(|group| self.memory_of(&group)).fold(machine, Memory::min))
     }
 
     fn memory_of(&self, group: &Path) -> Option<Memory> {

@@ -31,47 +31,46 @@ pub fn shortage(promised_bytes: u64, host_bytes: u64) -> Option<String> {
     (host_bytes > 0 && promised_bytes > usable).then(|| {
         let [promised, usable, host] = [promised_bytes, usable, host_bytes].map(|it| size(it as f64));
         format!(
-            "has too little memory: at their maxmemory its nodes need {promised}, buffers included, and {usable} of its \
-             {host} are for nodes. Linux may kill a node before it is full"
+            "has too little memory: its nodes need {promised} with their buffers, at their maxmemory where they have one, and \
+             {usable} of its {host} are for nodes. Linux may kill a node before it is full"
         )
     })
 }
 
-/// The meaning of `maxmemory-clients auto` for one node or proxy.
+/// The meaning of `maxmemory-clients auto` for one node or proxy. Clients are slowed down before any is closed.
+///
+/// In the methods, `sum` is the waiting requests and replies of all large clients, and includes `own`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClientBound {
-    /// For the [`ClientBound::counted`] bytes of all clients but the largest.
+    /// For all clients together.
     pub all_bytes: u64,
-    /// For the largest client, so that a value of half of `maxmemory` can be written and read.
-    pub largest_bytes: u64,
+    /// For a client that is alone, so that it can send a long pipeline before it reads.
+    one_bytes: u64,
 }
 
 impl ClientBound {
-    /// A client with larger buffers counts in full.
-    pub const LARGE_BYTES: u64 = 4 * MIB;
-    /// A client with buffers up to this size does not count, and is never closed.
-    const SMALL_BYTES: u64 = 128 << 10;
+    /// Over the bound, a client that neither reads nor sends for this long is closed.
+    pub const STALL_MS: u64 = 2_000;
 
     /// `maxmemory` 0: the bound is that of 4 GiB.
     pub fn of(maxmemory: u64) -> ClientBound {
         let memory = if maxmemory == 0 { 4096 * MIB } else { maxmemory };
-        // A buffer that grows is larger than its contents.
-        let largest_bytes = memory.saturating_add(memory / 2).max(24 * MIB);
-        ClientBound { all_bytes: (memory / 4).max(4 * MIB), largest_bytes }
+        ClientBound { all_bytes: (memory / 4).max(4 * MIB), one_bytes: memory.max(12 * MIB) }
     }
 
-    /// Many clients that each move a value of a megabyte are ordinary load, so their buffers count a quarter.
-    pub fn counted(bytes: u64) -> u64 {
-        match bytes {
-            0..=Self::SMALL_BYTES => 0,
-            _ if bytes <= Self::LARGE_BYTES => bytes / 4,
-            _ => bytes,
-        }
+    /// Whether the next requests of a client wait until it has read its replies.
+    pub fn holds(self, sum: u64, own: u64) -> bool {
+        own > self.one_bytes || sum.saturating_sub(own) > self.all_bytes
     }
 
-    /// Whether the largest client has to be closed. `sum` includes `largest`.
-    pub fn is_exceeded(self, sum: u64, largest: u64) -> bool {
-        largest > self.largest_bytes || sum.saturating_sub(largest) > self.all_bytes
+    /// Above this, the other clients leave no time to see whether the largest client reads.
+    pub fn flood_bytes(self) -> u64 {
+        self.all_bytes.saturating_mul(8)
+    }
+
+    /// Whether the largest client is closed at once.
+    pub fn is_flooded(self, sum: u64, own: u64) -> bool {
+        sum.saturating_sub(own) > self.flood_bytes()
     }
 }
 
@@ -97,18 +96,16 @@ mod tests {
     }
 
     #[test]
-    fn ordinary_clients_and_one_large_value_stay_within_the_bound() {
-        for (count, bytes, is_exceeded) in [
-            (100_000, 64 << 10, false),
-            (50, 2 * MIB, false),
-            (1, 150 * MIB, false),
-            (1, 250 * MIB, true),
-            (3, 16 * MIB, true),
-            (200, MIB, true),
+    fn clients_are_held_long_before_they_are_closed() {
+        for (count, mb, expect) in [
+            (1, 90, (false, false)),
+            (1, 900, (true, false)),
+            (20, 1, (false, false)),
+            (20, 8, (true, false)),
+            (40, 8, (true, true)),
         ] {
-            let each = ClientBound::counted(bytes);
-            let found = ClientBound::of(100 * MIB).is_exceeded(count * each, each);
-            assert_eq!(found, is_exceeded, "{count} clients of {bytes} bytes");
+            let (bound, sum, own) = (ClientBound::of(100 * MIB), count * mb * MIB, mb * MIB);
+            assert_eq!((bound.holds(sum, own), bound.is_flooded(sum, own)), expect, "{count} {mb}");
         }
     }
 }

@@ -7,7 +7,7 @@ const SPARE_BYTES_MAX: u64 = 256 << 20;
 
 /// Whether there is room for data of this size, and a tenth more.
 pub(crate) fn has_room(bytes: u64) -> bool {
-    machine::memory().is_none_or(|memory| fits(bytes, memory))
+    machine::own_memory().is_none_or(|memory| fits(bytes, memory))
 }
 
 fn fits(bytes: u64, memory: Memory) -> bool {

@@ -47,6 +47,10 @@ pub(super) struct Bound {
 }
 
 impl Claim {
+    fn with_room(&self, host_bytes: u64) -> u64 {
+        self.held + self.held / 8 + room(host_bytes)
+    }
+
     fn is_open_ended(&self) -> bool {
         !self.is_limited || self.is_loading
     }
@@ -58,36 +62,53 @@ impl Claim {
     }
 }
 
+fn room(host_bytes: u64) -> u64 {
+    ROOM_BYTES.min(host_bytes / 32)
+}
+
 /// One bound for each claim.
 pub(super) fn divide(host_bytes: u64, claims: &[Claim]) -> Vec<Bound> {
+    let loading = claims.iter().filter(|it| it.is_loading).count() as u64;
+    let loan = (host_bytes - usable_bytes(host_bytes)) / 2 / loading.max(1);
+    let loan = |it: &Claim| if it.is_loading { loan } else { 0 };
+    // Borrowed memory must not count as held, or each look would take another loan from the neighbours.
+    let own = claims.iter().map(|it| Claim {
+        held: it.held.saturating_sub(loan(it)),
+        former: it.former.map(|bytes| bytes.saturating_sub(loan(it))),
+        ..*it
+    });
+    let bound = |(claim, part): (&Claim, u64)| {
+        let wanted = claim.with_room(host_bytes);
+        let max = wanted.clamp(part, part + loan(claim));
+        Bound { high: (max >= wanted).then(|| max - (max - claim.held) / 4), max }
+    };
+    claims.iter().zip(parts(host_bytes, &Vec::from_iter(own))).map(bound).collect()
+}
+
+/// The steps of the module's table.
+fn parts(host_bytes: u64, claims: &[Claim]) -> Vec<u64> {
     let usable = usable_bytes(host_bytes);
-    let room = ROOM_BYTES.min(host_bytes / 32);
-    let with_room = |it: &Claim| it.held + it.held / 8 + room;
+    let with_room = |it: &Claim| it.with_room(host_bytes);
     let least = |it: &Claim| {
         let first = it.held + it.held / 32 + ROOM_BYTES_MIN;
         first.min(it.former.unwrap_or(first)).max(it.held)
     };
     let mut bounds = Vec::from_iter(claims.iter().map(least));
-    let mut step = |sum: u64, target: &dyn Fn(&Claim) -> u64| {
-        raise(&mut bounds, &Vec::from_iter(claims.iter().map(target)), sum);
+    let mut step = |target: &dyn Fn(&Claim) -> u64| {
+        raise(&mut bounds, &Vec::from_iter(claims.iter().map(target)), usable);
     };
     let is_overpromised = claims.iter().map(|it| it.promised).fold(0, u64::saturating_add) > usable;
-    step(usable, &|it| with_room(it).min(it.former.unwrap_or(u64::MAX)));
+    step(&|it| with_room(it).min(it.former.unwrap_or(u64::MAX)));
     if is_overpromised {
         // Memory goes where it is used, not to the buffers that an idle instance might need.
         let wish = |it: &Claim| if it.is_open_ended() { with_room(it) } else { 0 };
-        step(usable, &|it| wish(it).max(it.promised / 4 * 3));
-        step(usable, &|it| with_room(it).min(it.promised));
+        step(&|it| wish(it).max(it.promised / 4 * 3));
+        step(&|it| with_room(it).min(it.promised));
     }
-    step(usable, &|it| it.promised.max(room));
-    step(usable, &|it| with_room(it).min(it.ceiling(usable)));
-    step(usable, &|it| it.ceiling(usable));
-    step(usable.midpoint(host_bytes), &|it| if it.is_loading { with_room(it) } else { 0 });
-    let bound = |(claim, max): (&Claim, u64)| {
-        let high = (max >= with_room(claim)).then(|| max - (max - claim.held) / 4);
-        Bound { high, max }
-    };
-    claims.iter().zip(bounds).map(bound).collect()
+    step(&|it| it.promised.max(room(host_bytes)));
+    step(&|it| with_room(it).min(it.ceiling(usable)));
+    step(&|it| it.ceiling(usable));
+    bounds
 }
 
 /// Raises the bounds towards their targets, up to the highest common level at which they add up to `sum` at most.
@@ -148,6 +169,16 @@ mod tests {
             assert!(bounds[1].max >= kept_mb * MB, "{case}");
             assert_eq!(bounds[0].high, None, "the offender does not stall: {case}");
         }
+    }
+
+    #[test]
+    fn a_loading_offender_borrows_only_once() {
+        let offender = Claim { is_loading: true, ..node(16, 10) };
+        let bounds = flood(2048, &mut [offender, node(1000, 370)]);
+        assert!(
+            bounds[1].max >= 1298 * MB && bounds[0].max + bounds[1].max < 2048 * MB,
+            "{bounds:?}"
+        );
     }
 
     #[test]

@@ -134,8 +134,10 @@ impl Replication {
     pub(super) fn uses_second_store(&self, around: &Surroundings<'_>, bytes: u64) -> bool {
         let settings = around.env.config.settings();
         let is_room = || {
-            let maxmemory = settings.maxmemory;
-            maxmemory == 0 || store::memory::used_bytes().saturating_add(bytes) <= maxmemory
+            let (maxmemory, used) = (settings.maxmemory, store::memory::used_bytes());
+            // An image is smaller than its data, which is probably as large as the present data.
+            (maxmemory == 0 || used.saturating_add(bytes) <= maxmemory)
+                && machine::own_memory().is_none_or(|it| it.available_bytes >= used.max(bytes))
         };
         match self.data {
             Data::Waiting(_) => true,

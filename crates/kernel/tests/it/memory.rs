@@ -320,11 +320,11 @@ fn the_automatic_bound_spares_a_large_value_and_closes_clients_that_do_not_read(
     let maxmemory = (info(&mut client, "used_memory") + (100 << 20)).to_string();
     let set = ["CONFIG", "SET", "maxmemory-clients", "auto", "maxmemory", &maxmemory];
     assert_eq!(text(&mut client, &set), "+OK\r\n");
-    let value = "x".repeat(30 << 20);
+    let value = "x".repeat(40 << 20);
     assert_eq!(text(&mut first, &["SET", "large", &value]), "+OK\r\n");
     assert!(text(&mut first, &["GET", "large"]).len() > value.len());
     assert_eq!(info(&mut client, "evicted_clients"), 0);
-    for _ in 0..2 {
+    for _ in 0..3 {
         first.send(b"GETRANGE large 1 -1\r\n").unwrap();
         second.send(b"GETRANGE large 1 -1\r\n").unwrap();
     }

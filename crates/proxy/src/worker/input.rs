@@ -29,6 +29,8 @@ const READS_LATER_MS: u64 = 100;
 /// With this much unread output (bytes), the requests wait again, unless `client-output-buffer-limit` sets a hard limit. A
 /// client that then reads nothing for [`PATIENCE_MS`] is closed.
 const PIPELINE_BYTES_MAX: usize = 1 << 30;
+/// A client with more unread output than this (bytes) counts for `maxmemory-clients`.
+const LARGE_BYTES: u64 = 4 << 20;
 /// How many more bytes of an incomplete request are read before the request is parsed again.
 const PARTIAL_BYTES_MORE: usize = 1 << 20;
 
@@ -127,7 +129,8 @@ fn has_read(relay: &mut Relay, token: Token) -> bool {
     if unread > UNREAD_BYTES_MAX && is_slow(relay, token) {
         relay.close_slow_client(token);
     }
-    let is_full = unread > UNREAD_BYTES_MAX && is_pipeline_full(relay, unread);
+    let is_full = unread > UNREAD_BYTES_MAX
+        && (is_pipeline_full(relay, unread) || is_over_client_bound(relay, token));
     let Some(Client { flow, .. }) = relay.clients.get_mut(token) else { return false };
     flow.reads_later &= unread > UNREAD_BYTES_MAX / 2 && !is_full;
     let has_read = unread <= UNREAD_BYTES_MAX || flow.reads_later;
@@ -207,7 +210,9 @@ pub(super) fn check_unread(relay: &mut Relay) {
     for _ in 0..relay.clients.unread.len().min(CLIENTS_MAX) {
         let Some(token) = relay.clients.unread.pop_front() else { return };
         let unread = relay.net.output_pending(token);
-        let is_full = is_pipeline_full(relay, unread);
+        let is_over_bound = is_over_client_bound(relay, token);
+        let is_full = is_over_bound || is_pipeline_full(relay, unread);
+        let patience_ms = if is_over_bound { ClientBound::STALL_MS } else { PATIENCE_MS };
         let Some(Client { flow, session, .. }) = relay.clients.get_mut(token) else { continue };
         let (before, read_ms) = flow.last_read;
         flow.last_read = (unread, if unread < before { relay.env.now_ms } else { read_ms });
@@ -216,7 +221,7 @@ pub(super) fn check_unread(relay: &mut Relay) {
         if unread <= UNREAD_BYTES_MAX / 2 || flow.reads_later {
             flow.is_unread = false;
             relay.clients.list(token);
-        } else if is_full && idle_ms > PATIENCE_MS {
+        } else if is_full && idle_ms > patience_ms {
             tracing::warn!(unread, "client closed: it does not read its replies");
             relay.close_slow_client(token);
         } else {
@@ -225,23 +230,26 @@ pub(super) fn check_unread(relay: &mut Relay) {
     }
 }
 
-/// Whether the clients with much unread output, of which `token` is one, exceed `maxmemory-clients`.
-fn exceeds_client_bound(relay: &mut Relay, token: Token) -> bool {
-    let Some(bound) = relay.env.view.settings.client_bound else { return false };
+/// `maxmemory-clients auto`, the unread output of all large clients, and that of `token`. `None`: the client is not large.
+fn backlog(relay: &mut Relay, token: Token) -> Option<(ClientBound, u64, u64)> {
     let unsent = |token: &Token| relay.net.output_pending(*token) as u64;
+    let bound = relay.env.view.settings.client_bound.filter(|_| unsent(&token) > LARGE_BYTES)?;
     let large = &mut relay.clients.large;
-    large.retain(|other| *other != token && unsent(other) > ClientBound::LARGE_BYTES);
+    large.retain(|other| *other != token && unsent(other) > LARGE_BYTES);
     large.push(token);
-    let sizes = || large.iter().map(unsent);
-    let is_exceeded = bound.is_exceeded(sizes().sum(), sizes().max().unwrap_or(0));
-    large.truncate(large.len() - usize::from(is_exceeded));
-    is_exceeded
+    Some((bound, large.iter().map(unsent).sum(), unsent(&token)))
+}
+
+fn is_over_client_bound(relay: &mut Relay, token: Token) -> bool {
+    backlog(relay, token).is_some_and(|(bound, sum, own)| bound.holds(sum, own))
 }
 
 /// Whether a client's unread output exceeds `client-output-buffer-limit` or `maxmemory-clients`.
 pub(super) fn is_slow(relay: &mut Relay, token: Token) -> bool {
     let unsent = relay.net.output_pending(token);
-    if unsent as u64 > ClientBound::LARGE_BYTES && exceeds_client_bound(relay, token) {
+    if backlog(relay, token).is_some_and(|(bound, sum, own)| bound.is_flooded(sum, own)) {
+        // Its output must not count until the socket is closed.
+        relay.clients.large.pop();
         return true;
     }
     let Some(client) = relay.clients.get_mut(token) else { return false };

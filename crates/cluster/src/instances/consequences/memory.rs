@@ -10,7 +10,8 @@ use crate::observed::Observed;
 use crate::placement::resources;
 use crate::state::State;
 
-/// Bytes by host. A replica that is still to be placed counts at the open host that placement is likely to choose.
+/// Bytes by host. A node without `maxmemory` counts with its present data.
+/// A replica that is still to be placed counts at the open host that placement is likely to choose.
 pub fn promises<'a>(state: &'a State, observed: &Observed, now: Tick) -> BTreeMap<&'a str, u64> {
     let mut hosts = BTreeMap::<&str, (usize, u64)>::new();
     let mut unplaced = Vec::new();
@@ -24,7 +25,13 @@ pub fn promises<'a>(state: &'a State, observed: &Observed, now: Tick) -> BTreeMa
         for shard in instance.shards.iter().filter_map(|id| state.shards.get(id)) {
             // A shard that gives all of its slots away does not fill up.
             let stays = parts.get(&shard.id).is_some_and(|slots| *slots > 0);
-            let bytes = promised_bytes(if stays { maxmemory } else { 0 });
+            let bytes = if stays && maxmemory > 0 {
+                promised_bytes(maxmemory)
+            } else {
+                // So the alarm comes before such a node reaches the bound that the promises of its neighbours leave.
+                let data = fit::usage_of(observed, shard).map_or(0, |it| it.data_bytes);
+                PROCESS_BYTES.saturating_add(data).saturating_add(data / 4)
+            };
             let nodes = shard.nodes.iter().filter_map(|id| state.nodes.get(id));
             let used = Vec::from_iter(nodes.map(|node| node.host.as_str()));
             used.iter().for_each(|host| book(&mut hosts, host, 1, bytes));

@@ -100,13 +100,11 @@ impl State {
         params
     }
 
-    /// A specification also bounds the buffers of clients, unless the instance has a bound of its own.
+    /// A specification also bounds the buffers of clients, unless the instance stores a value of its own.
     fn bound_memory(&self, params: &mut BTreeMap<String, String>, shard_memory: u64) {
         bound(params, MEMORY, shard_memory);
-        if self.capabilities.common.has(Capability::ClientBound)
-            && params.get(CLIENT_MEMORY).is_none_or(|value| value == "0")
-        {
-            params.insert(CLIENT_MEMORY.to_owned(), "auto".to_owned());
+        if self.capabilities.common.has(Capability::ClientBound) {
+            params.entry(CLIENT_MEMORY.to_owned()).or_insert_with(|| "auto".to_owned());
         }
     }
 

@@ -32,7 +32,8 @@ fn the_automatic_bound_of_clients_closes_such_a_client() {
     bench.send_all(&mut client, &[&format!("CLIENT SETNAME {}", "x".repeat(100_000))]);
     bench.expect(&mut client, "+OK\r\n");
     client.send(&["CLIENT LIST"; 1000]);
-    bench.until("it is closed", |bench| bench.worker.relay.clients.iter().count() == 0);
+    bench
+        .pass_seconds_until("it is closed", |bench| bench.worker.relay.clients.iter().count() == 0);
 }
 
 #[test]
