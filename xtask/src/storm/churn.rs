@@ -8,6 +8,7 @@ use testkit::client::{Client, Response};
 use testkit::cluster::list;
 use testkit::machines::NAMES;
 
+use super::operations::erase;
 use super::operator::Operator;
 use super::{INSTANCE, locked};
 
@@ -48,8 +49,7 @@ pub(super) fn run(operator: &mut Operator<'_>, port: u16) -> Result<()> {
         BATCHES * VALUES_PER_BATCH * VALUE_BYTES / 1_000_000
     ));
     leave(operator, None);
-    operator.insist(Operator::delete_others)?;
-    operator.command(&format!("instance erase {CACHE} --yes"))?;
+    erase(operator, CACHE)?;
     forget_removed_backups(operator)
 }
 

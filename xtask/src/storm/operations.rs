@@ -502,7 +502,7 @@ fn clone(operator: &mut Operator<'_>) -> Result<()> {
             operator.counts.restores += 1;
         }
     }
-    erase_clone(operator)
+    erase(operator, CLONE)
 }
 
 /// The write just before `instance delete --now` must be in the archive, unless a command has warned.
@@ -538,13 +538,14 @@ fn last_write(operator: &mut Operator<'_>) -> Result<()> {
         }
         said => operator.storm.log(format_args!("the last write is not checked: {said:?}")),
     }
-    erase_clone(operator)
+    erase(operator, CLONE)
 }
 
-fn erase_clone(operator: &mut Operator<'_>) -> Result<()> {
+/// Deletes all other instances, and erases the instance `name`.
+pub(super) fn erase(operator: &mut Operator<'_>, name: &str) -> Result<()> {
     operator.insist(Operator::delete_others)?;
-    // The archive of the clone may not have begun, or an earlier attempt may have had its effect.
-    operator.insist(|operator| match operator.run(&format!("instance erase {CLONE} --yes")) {
+    // Its archive may not have begun, or an earlier attempt may have had its effect.
+    operator.insist(|operator| match operator.run(&format!("instance erase {name} --yes")) {
         Err(error) if !error.to_string().contains("nothing of a deleted instance") => Err(error),
         Ok(_) | Err(_) => Ok(()),
     })
