@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use base::file::is_of_file_system;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::io::Errno;
 use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{
     CapabilitySet, CapabilitySets, capabilities, capability_is_in_ambient_set,
@@ -56,8 +57,12 @@ fn become_user(user: Uid, group: Gid) -> io::Result<()> {
         return Ok(());
     }
     set_keep_capabilities(true)?;
-    set_thread_res_gid(group, group, group)?;
-    set_thread_res_uid(user, user, user)?;
+    let changed = set_thread_res_gid(group, group, group);
+    match changed.and_then(|()| set_thread_res_uid(user, user, user)) {
+        // The owner does not exist in this user namespace, or the sandbox forbids the change.
+        Err(Errno::INVAL | Errno::PERM) => return Ok(()),
+        changed => changed?,
+    }
     set_capabilities(None, CapabilitySets { effective: held, permitted: held, inheritable: held })?;
     // Child processes get only the ambient capabilities.
     for (_, capability) in held.iter_names() {

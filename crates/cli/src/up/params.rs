@@ -58,7 +58,7 @@ fn difference(
     let Some(stored) = stored.filter(|_| is_public(known)) else {
         return Some(format!("--set {known} was for the first start; {remedy}"));
     };
-    let held = stored.get(known).map_or(row.default, String::as_str);
+    let held = stored.get(known).map_or(row.instance_default(), String::as_str);
     let normal = |value: &str| row.kind.normalize(&row.kind.portable(value), held);
     (normal(value) != normal(held))
         .then(|| format!("warning: --set {known} is ignored: the instance has {held:?}; {remedy}"))
