@@ -1,7 +1,6 @@
 """The image under podman, as in docs/container.md."""
 
 import contextlib
-import os
 
 from system import PASSWORD, Client, attempt, check, eventually, serves, sh
 
@@ -41,10 +40,8 @@ def maxmemory_beyond_the_container_is_named_and_so_is_the_kill():
     with container("-m 300m --memory-swap 300m -v small:/var/lib/pollux"):
         said = sh("podman exec p pollux instance set default maxmemory=180mb maxmemory-policy=allkeys-lru")
         assert "warning" in said and "300 MiB" in said, said
-        value = os.urandom(1 << 20)
         with contextlib.suppress(OSError):
-            client = Client(host=LOCAL)
-            for number in range(180):
-                client("SET", number, value)
+            # In one step: at the limit, Linux would for a long time reclaim the pages of the program instead.
+            Client(host=LOCAL, timeout=30)("SETRANGE", "large", 500_000_000, "x")
         assert "Killed process" in sh("dmesg")
         eventually("an event about the kill", lambda: "Linux" in sh("podman exec p pollux events"))

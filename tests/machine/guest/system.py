@@ -7,6 +7,7 @@ import time
 
 ADDRESS, PASSWORD, PASSWORD_FILE = "10.0.0.1", "SECRET", "/etc/pollux.password"
 UNIT_GROUP = "/sys/fs/cgroup/system.slice/pollux.service"
+COMMAND_SECONDS_MAX = 120
 CHECKS = {}
 
 
@@ -21,12 +22,13 @@ def start(script):
 
 
 def attempt(script):
-    return start(script.replace(";", " || true;")).communicate()[0]
+    """The output of a script whose commands may fail."""
+    return start(f"set +e; {script}").communicate(timeout=COMMAND_SECONDS_MAX)[0]
 
 
 def sh(script):
     process = start(script)
-    output = process.communicate()[0]
+    output = process.communicate(timeout=COMMAND_SECONDS_MAX)[0]
     assert process.returncode == 0, f"{script}: {output}"
     return output.strip()
 
