@@ -4,15 +4,15 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { connection, rootOf, sentence, url } from "../../crates/console/web/js/core/api.js";
-import * as bytes from "../../crates/console/web/js/core/bytes.js";
-import { isSecret, replyText, wordsOf } from "../../crates/console/web/js/core/command-line.js";
-import { stateBefore } from "../../crates/console/web/js/core/events.js";
-import * as format from "../../crates/console/web/js/core/format.js";
-import * as health from "../../crates/console/web/js/core/health.js";
-import { match } from "../../crates/console/web/js/core/router.js";
-import { patternOf, searchFor, treeOf } from "../../crates/console/web/js/parts/key-search.js";
-import { frameOf, ticksOf } from "../../crates/console/web/js/parts/plot.js";
+import { connection, rootOf, sentence, url } from "../../crates/control/console/web/js/core/api.js";
+import * as bytes from "../../crates/control/console/web/js/core/bytes.js";
+import { isSecret, replyText, wordsOf } from "../../crates/control/console/web/js/core/command-line.js";
+import { stateBefore } from "../../crates/control/console/web/js/core/events.js";
+import * as format from "../../crates/control/console/web/js/core/format.js";
+import * as health from "../../crates/control/console/web/js/core/health.js";
+import { match } from "../../crates/control/console/web/js/core/router.js";
+import { patternOf, searchFor, treeOf } from "../../crates/control/console/web/js/parts/key-search.js";
+import { frameOf, ticksOf } from "../../crates/control/console/web/js/parts/plot.js";
 
 const check = (run, rows) => rows.forEach(([given, expected]) => assert.deepEqual(run(given), expected, String(given)));
 
@@ -66,8 +66,8 @@ test("numbers, sizes and durations are short", () => {
     [format.DAY, "1 d"],
     [8.5 * format.DAY, "8 d 12 h"],
   ]);
-  check(format.parseBytes, examples("base/src/size.tsv"));
-  check(format.parseDuration, examples("base/src/duration.tsv"));
+  check(format.parseBytes, examples("shared/base/src/size.tsv"));
+  check(format.parseDuration, examples("shared/base/src/duration.tsv"));
   for (const text of ["7d", "12h", "90s", "0s"]) {
     assert.equal(format.plainDuration(format.parseDuration(text)), text);
   }
@@ -85,7 +85,7 @@ test("times are read as the command line reads them", () => {
   process.env.TZ = "Europe/Berlin";
   try {
     const now = Date.parse("2026-12-21T10:00:05+01:00");
-    const rows = examples("cli/src/moment.tsv").map(([text, before]) => [text, before === null ? null : now - before]);
+    const rows = examples("bin/cli/src/moment.tsv").map(([text, before]) => [text, before === null ? null : now - before]);
     check((text) => format.parseTime(text, now), [...rows, ["23:50", null]]);
   } finally {
     if (zone === undefined) delete process.env.TZ;
