@@ -6,13 +6,13 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::{env, fs, process, thread};
 
-use kernel::alone::import;
-use kernel::config::file::Directive;
-use kernel::keyspace::Keyspace;
-use kernel::limits::Limits;
-use kernel::node::Node;
-use kernel::turn::Executor;
 use net::{Driver, TcpOptions};
+use node::alone::import;
+use node::config::file::Directive;
+use node::keyspace::Keyspace;
+use node::limits::Limits;
+use node::node::Node;
+use node::turn::Executor;
 use store::{DATABASES_DEFAULT, Graveyard, Rng, Store};
 use wire::resp::response::{self, Response, ResponseLimits};
 

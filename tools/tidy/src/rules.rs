@@ -36,7 +36,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("remote", &["base", "protocol", "net", "wire"]),
     ("replication", &["base", "protocol", "net", "wire", "binlog", "mastership", "trust"]),
     (
-        "kernel",
+        "node",
         &[
             "base",
             "machine",
@@ -76,16 +76,16 @@ const IMPORTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("api", &["base", "protocol", "trust"]),
-    ("cluster", &["base", "protocol", "catalog", "acl", "api", "trust"]),
+    ("planner", &["base", "protocol", "catalog", "acl", "api", "trust"]),
     ("metrics", &["base", "wire"]),
     ("console", &[]),
     ("programs", &["base", "api"]),
     ("perimeter", &["trust"]),
     ("gateway", &["base", "protocol", "wire", "trust", "perimeter"]),
-    ("alarms", &["base", "api", "cluster", "trust", "perimeter"]),
-    ("auth", &["base", "api", "cluster", "perimeter"]),
-    ("browser", &["base", "protocol", "wire", "catalog", "api", "cluster", "trust"]),
-    ("discovery", &["base", "wire", "api", "cluster", "perimeter"]),
+    ("alarms", &["base", "api", "planner", "trust", "perimeter"]),
+    ("auth", &["base", "api", "planner", "perimeter"]),
+    ("browser", &["base", "protocol", "wire", "catalog", "api", "planner", "trust"]),
+    ("discovery", &["base", "wire", "api", "planner", "perimeter"]),
     (
         "control",
         &[
@@ -95,7 +95,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "catalog",
             "acl",
             "api",
-            "cluster",
+            "planner",
             "trust",
             "metrics",
             "console",
@@ -129,8 +129,8 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "store",
             "binlog",
             "api",
-            "cluster",
-            "kernel",
+            "planner",
+            "node",
             "proxy",
             "control",
             "agent",
@@ -170,9 +170,9 @@ const NO_TOKIO: &[&str] = &[
     "protocol",
     "remote",
     "replication",
-    "kernel",
+    "node",
     "proxy",
-    "cluster",
+    "planner",
 ];
 
 /// Where `unsafe` may stand; each of these has its model test beside it.

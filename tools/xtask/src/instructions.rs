@@ -1,7 +1,7 @@
 //! How many instructions the most common commands take, and whether that is no more than it was.
 //!
 //! ```text
-//!   hot_path (an example of `kernel`) --callgrind--> instructions of the executor for each command <= bound in FILE
+//!   hot_path (an example of `node`) --callgrind--> instructions of the executor for each command <= bound in FILE
 //! ```
 //!
 //! Unlike time they hardly differ from run to run, whatever else the machine does.

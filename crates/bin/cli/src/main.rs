@@ -12,10 +12,10 @@ mod launch;
 mod layout;
 mod log;
 mod manual;
+mod member;
 mod membership;
 mod moment;
 mod named_file;
-mod node;
 mod operate;
 mod out;
 mod own_log;
@@ -154,7 +154,7 @@ fn run(command: Command) -> Result<()> {
         }
         Command::Node(args) => {
             log_to_stderr("info");
-            node::run(&args)
+            member::run(&args)
         }
         Command::Proxy(args) => {
             log_to_stderr("info");

@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 
 use api::{Alarm, Backoff};
 use base::{Tick, UnixMs, clock};
-use cluster::alarms::model::{AlarmChange, Recipient};
-use cluster::alarms::{News, news};
-use cluster::state::State;
+use planner::alarms::model::{AlarmChange, Recipient};
+use planner::alarms::{News, news};
+use planner::state::State;
 use tokio::task::JoinSet;
 
 use crate::message::{Delivery, Destination, Message};

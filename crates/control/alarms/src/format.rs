@@ -156,7 +156,7 @@ fn event(routing_key: &str, message: &Message) -> Value {
 #[cfg(test)]
 mod tests {
     use base::ClusterId;
-    use cluster::alarms::News;
+    use planner::alarms::News;
 
     use super::*;
     use crate::message::tests::alarm;

@@ -1,4 +1,4 @@
-//! Delivers alarms to contacts, by webhook and by email. The rules that raise alarms are in `cluster::alarms`.
+//! Delivers alarms to contacts, by webhook and by email. The rules that raise alarms are in `planner::alarms`.
 //!
 //! ```text
 //!   AlarmState --undelivered alarms--> Dispatcher --> Message --> webhook, mail

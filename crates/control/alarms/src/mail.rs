@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use api::MailServer;
 use base::random;
-use cluster::alarms::model::{Mail, MailSecurity};
-use cluster::users::model::Hidden;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, MIME_VERSION_1_0};
 use lettre::transport::smtp::authentication::Credentials;
@@ -14,6 +12,8 @@ use lettre::transport::smtp::client::{Tls, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport as _, Message as Letter, Tokio1Executor};
 use perimeter::outbound::is_this_machine;
+use planner::alarms::model::{Mail, MailSecurity};
+use planner::users::model::Hidden;
 
 use crate::message::Message;
 

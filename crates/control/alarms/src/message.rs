@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use api::Alarm;
 use base::ClusterId;
-use cluster::alarms::model::{Address, AlarmState, Mail, Recipient, WebhookOptions};
-use cluster::alarms::{News, subject, text};
+use planner::alarms::model::{Address, AlarmState, Mail, Recipient, WebhookOptions};
+use planner::alarms::{News, subject, text};
 
 use crate::{mail, webhook};
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use api::ClusterStatus;
 use api::majority::outlook;
 use base::{Awake, clock};
-use cluster::alarms::model::{NewAlarm, RaisedAlarm};
-use cluster::alarms::{Gap, News, find, setting, shown};
-use cluster::state::State;
+use planner::alarms::model::{NewAlarm, RaisedAlarm};
+use planner::alarms::{Gap, News, find, setting, shown};
+use planner::state::State;
 use tokio::task::JoinSet;
 
 use crate::message::{Destination, Message};

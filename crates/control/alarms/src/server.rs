@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use api::ClusterStatus;
 use base::ClusterId;
-use cluster::alarms::model::AlarmChange;
-use cluster::state::State;
+use planner::alarms::model::AlarmChange;
+use planner::state::State;
 
 /// One member of the group of config servers.
 pub trait ConfigServer {

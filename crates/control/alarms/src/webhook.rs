@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::WebhookFormat;
 use base::text::shortened;
-use cluster::alarms::News;
-use cluster::alarms::model::WebhookOptions;
-use cluster::users::model::Hidden;
 use perimeter::outbound;
+use planner::alarms::News;
+use planner::alarms::model::WebhookOptions;
+use planner::users::model::Hidden;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use reqwest::{Response, StatusCode, Url};
 use serde_json::Value;

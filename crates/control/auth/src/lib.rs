@@ -6,7 +6,7 @@
 //! ```
 //!
 //! This crate has no HTTP server: the handlers in `control` parse requests and call these functions. The stored data
-//! and its commands are in `cluster::users`.
+//! and its commands are in `planner::users`.
 //!
 //! Invariants
 //! - The state holds only hashes of passwords, session cookies, links and tokens.

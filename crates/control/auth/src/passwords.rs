@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::{ApiError, ErrorCode};
 use argon2::{Argon2, PasswordHasher as _, PasswordVerifier as _};
 use base::random;
-use cluster::users::model::Hidden;
+use planner::users::model::Hidden;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;

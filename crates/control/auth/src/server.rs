@@ -4,9 +4,9 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use api::{ApiError, AuditEntry};
-use cluster::state::State;
-use cluster::users::model::PeopleChange;
 use futures_util::future::BoxFuture;
+use planner::state::State;
+use planner::users::model::PeopleChange;
 
 /// One member of the group of config servers.
 ///

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 
 use api::{ApiError, ErrorCode, OpenSession, SESSION_COOKIE, SessionStatus, SignIn, SignInWays};
 use base::clock;
-use cluster::users::model::{Hidden, PeopleChange, Proof};
+use planner::users::model::{Hidden, PeopleChange, Proof};
 
 use crate::actor::{Actor, forbidden};
 use crate::attempts::sources_of;

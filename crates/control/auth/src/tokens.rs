@@ -2,7 +2,7 @@
 
 use api::{ApiError, ApiToken, CreateToken, ErrorCode, TokenCreated};
 use base::clock;
-use cluster::users::model::{PeopleChange, TokenState};
+use planner::users::model::{PeopleChange, TokenState};
 
 use crate::actor::Actor;
 use crate::secrets::{TOKEN_ID_BYTES, hash_of, random_secret};

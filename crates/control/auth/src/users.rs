@@ -2,7 +2,7 @@
 
 use api::{ApiError, ChangePerson, CreateLink, ErrorCode, Link, Person, is_person_name};
 use base::clock;
-use cluster::users::model::{PeopleChange, PersonChange, SignInLink};
+use planner::users::model::{PeopleChange, PersonChange, SignInLink};
 
 use crate::actor::{Actor, forbidden};
 use crate::attempts::sources_of;

@@ -2,7 +2,7 @@
 
 use api::{ApiError, AuditEntry, CommandAnswer, Reply};
 use base::text::shortened;
-use cluster::instances::settings::HIDDEN;
+use planner::instances::settings::HIDDEN;
 
 use crate::command::TypedCommand;
 

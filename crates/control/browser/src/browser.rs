@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use api::ApiError;
 use base::{ClusterId, Tick};
-use cluster::observed::Observed;
-use cluster::state::State;
+use planner::observed::Observed;
+use planner::state::State;
 use trust::Credentials;
 
 use crate::link::Identity;

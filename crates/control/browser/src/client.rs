@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use api::{ApiError, Edition, ErrorCode};
 use base::{Grouping, NodeId, ShardId, Slot, UnixMs};
-use cluster::instances::key_groups;
-use cluster::state::State;
+use planner::instances::key_groups;
+use planner::state::State;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 use wire::resp::response::Response;

@@ -5,7 +5,7 @@
 
 use api::ApiError;
 use base::{Grouping, KeyGroup};
-use cluster::instances::auto_groups::{GroupSizes, MEASURED_KEYS_MAX};
+use planner::instances::auto_groups::{GroupSizes, MEASURED_KEYS_MAX};
 use wire::resp::response::Response;
 
 use crate::client::{InstanceClient, SendOptions};

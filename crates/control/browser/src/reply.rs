@@ -2,7 +2,7 @@
 
 use api::{Bytes, Reply};
 use base::number::format_double;
-use cluster::instances::settings::HIDDEN;
+use planner::instances::settings::HIDDEN;
 use wire::resp::response::Response;
 
 /// A reply as JSON has it.

@@ -1,7 +1,7 @@
 //! A sample of the sizes of collections, for advice on their encodings.
 
 use api::ApiError;
-use cluster::instances::advice::CollectionSize;
+use planner::instances::advice::CollectionSize;
 
 use crate::client::{InstanceClient, SendOptions};
 use crate::keys::Walk;

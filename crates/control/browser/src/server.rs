@@ -4,8 +4,8 @@ use std::fmt::Debug;
 
 use api::ApiError;
 use base::Tick;
-use cluster::observed::Observed;
-use cluster::state::State;
+use planner::observed::Observed;
+use planner::state::State;
 
 /// One member of the group of config servers.
 pub trait ConfigServer: Debug + Send + Sync {

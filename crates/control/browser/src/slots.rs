@@ -4,7 +4,7 @@
 
 use api::ApiError;
 use base::{ShardId, Slot};
-use cluster::instances::fit::LargeSlots;
+use planner::instances::fit::LargeSlots;
 use wire::resp::response::Response;
 
 use crate::client::{InstanceClient, SendOptions};

@@ -2,8 +2,8 @@
 
 use api::{ApiError, ErrorCode, NodePhase};
 use base::{Incarnation, NodeId, ShardId, Slot, Tick};
-use cluster::observed::Observed;
-use cluster::state::{Instance, Shard, State};
+use planner::observed::Observed;
+use planner::state::{Instance, Shard, State};
 
 /// A node that can take a request.
 #[derive(Clone, PartialEq, Eq, Debug)]

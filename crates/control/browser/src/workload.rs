@@ -1,10 +1,10 @@
-//! Asks the nodes what an instance is used for, before a change: see [`cluster::instances::consequences`].
+//! Asks the nodes what an instance is used for, before a change: see [`planner::instances::consequences`].
 
 use std::time::{Duration, Instant};
 
 use api::ApiError;
 use base::patterns;
-use cluster::instances::consequences::{Workload, counted};
+use planner::instances::consequences::{Workload, counted};
 
 use crate::client::InstanceClient;
 use crate::keys::{Walk, used_databases};

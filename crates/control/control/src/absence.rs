@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::{UnixMs, clock};
-use cluster::drills;
-use cluster::state::State;
+use planner::drills;
+use planner::state::State;
 use tokio::sync::watch;
 
 /// Agents ask ten times a second. One that hears nothing in this time hears it from another server.
@@ -57,8 +57,8 @@ mod tests {
 
     use api::{DrillKind, Place, ProcessId};
     use base::{NodeId, ShardId};
-    use cluster::drills::model::Drill;
-    use cluster::hosts::model::Host;
+    use planner::drills::model::Drill;
+    use planner::hosts::model::Host;
 
     use super::*;
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use api::{ApiError, AuditEntry, ClusterStatus};
 use base::{ClusterId, Tick};
-use cluster::alarms::model::AlarmChange;
-use cluster::observed::Observed;
-use cluster::state::State;
-use cluster::users::model::PeopleChange;
 use futures_util::future::BoxFuture;
+use planner::alarms::model::AlarmChange;
+use planner::observed::Observed;
+use planner::state::State;
+use planner::users::model::PeopleChange;
 use reqwest::{Method, RequestBuilder};
 use tokio::sync::watch;
 

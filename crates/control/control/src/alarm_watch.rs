@@ -10,9 +10,9 @@ use std::time::Duration;
 use alarms::{ConfigServer as _, Dispatcher, Outage};
 use api::ApiError;
 use base::{Tick, clock};
-use cluster::alarms::model::AlarmChange;
-use cluster::alarms::{Facts, Gap, Watch};
-use cluster::status::status;
+use planner::alarms::model::AlarmChange;
+use planner::alarms::{Facts, Gap, Watch};
+use planner::status::status;
 use tokio::time::{MissedTickBehavior, timeout};
 
 use crate::consensus::Consensus;

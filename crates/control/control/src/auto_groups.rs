@@ -1,13 +1,13 @@
-//! Applies the rules of [`cluster::instances::auto_groups`] while this config server leads.
+//! Applies the rules of [`planner::instances::auto_groups`] while this config server leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use browser::{Browser, InstanceClient, RequestKind};
-use cluster::instances::auto_groups::{Facts, LOOK_MS, Step, Watch};
-use cluster::state::Command;
 use futures_util::future::join_all;
+use planner::instances::auto_groups::{Facts, LOOK_MS, Step, Watch};
+use planner::state::Command;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tracing::debug;
 

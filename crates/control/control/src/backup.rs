@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::{ClusterId, UnixMs};
-use cluster::state::{Command, State};
+use planner::state::{Command, State};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -171,7 +171,7 @@ async fn commit_all(consensus: &Consensus, commands: Vec<Command>) -> Result<(),
 
 #[cfg(test)]
 mod tests {
-    use cluster::state::Proposal;
+    use planner::state::Proposal;
 
     use super::*;
 

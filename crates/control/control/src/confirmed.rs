@@ -1,4 +1,4 @@
-//! Copies the [confirmed positions](cluster::mastership::confirmed) to all config servers, and to their disks.
+//! Copies the [confirmed positions](planner::mastership::confirmed) to all config servers, and to their disks.
 //!
 //! The leader sends them when they change. Every server also sends them once in each term, and the answer brings the
 //! positions of the receiver. So a server from an older disk learns them before it can lead. An idle cluster sends and writes nothing.
@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use cluster::mastership::confirmed::Confirmed;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use planner::mastership::confirmed::Confirmed;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};

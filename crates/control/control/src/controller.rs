@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use api::{ApiError, ErrorCode, HostReport, LeaseGrant};
 use base::{ClusterId, Tick, clock};
-use cluster::config_recovery::outdated;
-use cluster::mastership::confirmed::Confirmed;
-use cluster::mastership::lease;
-use cluster::observed::{Moving, Observed, ReportRefused};
-use cluster::reconcile::decide;
-use cluster::state::{Applied, Command, State};
+use planner::config_recovery::outdated;
+use planner::mastership::confirmed::Confirmed;
+use planner::mastership::lease;
+use planner::observed::{Moving, Observed, ReportRefused};
+use planner::reconcile::decide;
+use planner::state::{Applied, Command, State};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 

@@ -1,7 +1,7 @@
 //! Tells whether two config servers have the same history.
 
 use base::UnixMs;
-use cluster::state::State;
+use planner::state::State;
 use serde::{Deserialize, Serialize};
 
 /// Identifies a history by one of its events. The ids of entries do not suffice: both sides of a fork may use the same term.

@@ -1,13 +1,13 @@
-//! Asks processes on silent hosts whether they still serve: see [`cluster::hosts::silent`].
+//! Asks processes on silent hosts whether they still serve: see [`planner::hosts::silent`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base::access::Refusal;
 use base::clock;
-use cluster::hosts::silent::addresses;
 use discovery::ping;
 use futures_util::{StreamExt as _, stream};
+use planner::hosts::silent::addresses;
 use tokio::time::sleep;
 use wire::resp::reply::refusal_line;
 

@@ -93,7 +93,7 @@ pub(crate) async fn run(
         let known = controller.with(|state, observed, _| {
             let missing =
                 state.hosts.iter().filter(|(name, _)| !observed.hosts.contains_key(*name));
-            let address = |host: &cluster::hosts::model::Host| {
+            let address = |host: &planner::hosts::model::Host| {
                 Some(SocketAddr::new(host.place.address?, host.place.port?))
             };
             let missing = missing.filter_map(|(_, host)| address(host)).take(CALLS_MAX);

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use api::{Capabilities, ClusterStatus, MemberStatus};
 use base::{Awake, clock};
-use cluster::config_recovery::model::is_of_later_group;
 use futures_util::future::join_all;
+use planner::config_recovery::model::is_of_later_group;
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 use tokio::sync::OnceCell;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use api::routes::{SERVER_PROGRAM, SERVER_UPGRADE};
 use api::{ProgramOrder, ProgramReport, Sha256, UpgradeStage};
-use cluster::upgrades::model::Service;
-use cluster::upgrades::plan;
 use futures_util::future::join_all;
+use planner::upgrades::model::Service;
+use planner::upgrades::plan;
 use programs::{FetchError, Programs};
 use reqwest::Method;
 use serde::{Deserialize, Serialize};

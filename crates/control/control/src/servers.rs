@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::state::Command;
+use planner::state::Command;
 
 use crate::consensus::ServerId;
 use crate::controller::Controller;

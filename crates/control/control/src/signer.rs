@@ -17,8 +17,8 @@ use std::{fs, io};
 
 use api::{Trust, TrustStage};
 use base::{UnixMs, clock};
-use cluster::certificates::rotation::AUTHORITY_LATE_MS;
-use cluster::state::{Command, State};
+use planner::certificates::rotation::AUTHORITY_LATE_MS;
+use planner::state::{Command, State};
 use reqwest::RequestBuilder;
 use trust::{
     Authority, CLOCK_LATE, CertificateStatus, Credentials, Identity, IdentityError, IssueError,

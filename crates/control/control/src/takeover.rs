@@ -19,7 +19,7 @@ use std::{fs, io};
 use api::HostReport;
 use axum::body::Bytes;
 use base::{Tick, clock};
-use cluster::state::Command;
+use planner::state::Command;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::{self, RestoreError};

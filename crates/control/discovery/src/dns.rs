@@ -22,11 +22,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::GlobalStatus;
-use cluster::state::State;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::{NS, SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use perimeter::inbound::TaskLimit;
+use planner::state::State;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::watch;
@@ -383,7 +383,7 @@ fn of_kind(kind: RecordType, addresses: impl IntoIterator<Item = IpAddr>) -> Vec
 mod tests {
     use api::{Cause, MoveRecord, Place, ProcessId, ReportNumber};
     use base::{NodeId, ShardId, UnixMs};
-    use cluster::state::{Command, Proposal};
+    use planner::state::{Command, Proposal};
 
     use super::*;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use cluster::state::State;
 use futures_util::future::BoxFuture;
+use planner::state::State;
 use reqwest::{Method, RequestBuilder};
 use tokio::sync::watch;
 

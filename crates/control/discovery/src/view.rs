@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use api::{Edition, EventKind};
 use base::NodeId;
-use cluster::state::{Instance, Mastership, Shard, State};
+use planner::state::{Instance, Mastership, Shard, State};
 
 /// An address for clients, in Sentinel's format.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,7 +1,7 @@
 //! The clocks of the operating system.
 //!
 //! For the outermost code only, which hands the values to everything that decides by them. The data plane has its own:
-//! `clock.rs` in the crate `kernel`.
+//! `clock.rs` in the crate `node`.
 
 use std::time::Duration;
 

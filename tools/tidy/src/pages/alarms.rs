@@ -1,7 +1,7 @@
 //! The table of docs/alarms.md: the alarms that are preset.
 
-use cluster::alarms::model::AlarmState;
-use cluster::alarms::{RULES, setting};
+use planner::alarms::model::AlarmState;
+use planner::alarms::{RULES, setting};
 
 use super::Page;
 

@@ -2,8 +2,8 @@
 //!
 //! | guard | must exist |
 //! |---|---|
-//! | `kernel::it WORD` | a test in `crates/data/kernel/tests/it` whose path contains the word, as `cargo test` filters |
-//! | `kernel WORD`, `kernel::WORD` | such a test in `crates/data/kernel/src` |
+//! | `node::it WORD` | a test in `crates/data/node/tests/it` whose path contains the word, as `cargo test` filters |
+//! | `node WORD`, `node::WORD` | such a test in `crates/data/node/src` |
 //! | `e2e::WORD` | short for `pollux::it e2e::WORD` |
 //! | `cargo xtask TASK` | the task |
 //! | `tests/PATH` | the file |

@@ -21,7 +21,7 @@ use anyhow::{Context as _, Result, bail};
 use super::modules::Modules;
 
 /// The crates that have a `layers.txt`.
-const CRATES: &[&str] = &["kernel", "proxy", "cluster", "control", "cli"];
+const CRATES: &[&str] = &["node", "proxy", "planner", "control", "cli"];
 
 /// The most modules in one layer. A larger layer would restrict imports too little.
 const LAYER_MODULES_MAX: usize = 24;

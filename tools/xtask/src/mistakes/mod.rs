@@ -122,12 +122,12 @@ impl Check {
     /// The crate whose tests it is, and which: arguments of the test binary.
     fn tests(self) -> (&'static str, &'static [&'static str]) {
         match self {
-            Check::Decisions => ("cluster", &["--skip", "simulation"]),
-            Check::Mastership => ("cluster", &["simulation"]),
-            Check::Replication => ("kernel", &["replicate::simulation::"]),
-            Check::Cuts => ("kernel", &["cuts::tests::no_effect_is_without_its_cause"]),
-            Check::Images => ("kernel", &["synchronization::a_damaged_image"]),
-            Check::Fences | Check::Moves => ("kernel", &["moves::"]),
+            Check::Decisions => ("planner", &["--skip", "simulation"]),
+            Check::Mastership => ("planner", &["simulation"]),
+            Check::Replication => ("node", &["replicate::simulation::"]),
+            Check::Cuts => ("node", &["cuts::tests::no_effect_is_without_its_cause"]),
+            Check::Images => ("node", &["synchronization::a_damaged_image"]),
+            Check::Fences | Check::Moves => ("node", &["moves::"]),
             Check::CrashStates => ("binlog", &["crash::whatever_a_crash_leaves"]),
             Check::Regions => ("merge", &["simulation::regions_converge_through_all_faults"]),
             Check::Transactions => ("transactions", &[]),

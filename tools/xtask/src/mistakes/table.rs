@@ -3,20 +3,20 @@
 /// What has to find a mistake.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Check {
-    /// `cluster::it`, its tables: what is decided in a situation, one by one. Where a second rule stands behind the first, no
+    /// `planner::it`, its tables: what is decided in a situation, one by one. Where a second rule stands behind the first, no
     /// simulation of the whole would notice that one is missing.
     Decisions,
-    /// `cluster::it simulation`: who may be master, and what that may cost.
+    /// `planner::it simulation`: who may be master, and what that may cost.
     Mastership,
-    /// `kernel::replicate::simulation`: logs, links and images of three nodes.
+    /// `node::replicate::simulation`: logs, links and images of three nodes.
     Replication,
-    /// `kernel::cuts`: cuts through the logs of all shards.
+    /// `node::cuts`: cuts through the logs of all shards.
     Cuts,
-    /// `kernel::it synchronization`: what becomes of images that are cut off, between two processes.
+    /// `node::it synchronization`: what becomes of images that are cut off, between two processes.
     Images,
-    /// `kernel::moves`: where the stream of a move ends. Each side guards that alone, so each is tested alone.
+    /// `node::moves`: where the stream of a move ends. Each side guards that alone, so each is tested alone.
     Fences,
-    /// `kernel::it moves`: slots that move between two masters.
+    /// `node::it moves`: slots that move between two masters.
     Moves,
     /// `binlog::it crash`: what a crash may leave of a log.
     CrashStates,
@@ -43,63 +43,63 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Decisions,
         what: "an older copy of a disk may become master",
-        file: "control/cluster/src/mastership/confirmed.rs",
+        file: "control/planner/src/mastership/confirmed.rs",
         right: "copy.position() >= written",
         wrong: "copy.position() >= written.min(Position::default())",
     },
     Mistake {
         check: Check::Decisions,
         what: "a late report passes for an older copy of a disk",
-        file: "control/cluster/src/mastership/plan.rs",
+        file: "control/planner/src/mastership/plan.rs",
         right: "seen.revision < desired.revision",
         wrong: "seen.revision > desired.revision",
     },
     Mistake {
         check: Check::Decisions,
         what: "an empty node may become master, although it held data",
-        file: "control/cluster/src/mastership/failover.rs",
+        file: "control/planner/src/mastership/failover.rs",
         right: "node.had_data && state.opid == 0",
         wrong: "false",
     },
     Mistake {
         check: Check::Decisions,
         what: "a node of another shard may become master",
-        file: "control/cluster/src/observed.rs",
+        file: "control/planner/src/observed.rs",
         right: "(state.cluster, state.shard, state.node, state.incarnation)",
         wrong: "(state.cluster, node.shard, state.node, state.incarnation)",
     },
     Mistake {
         check: Check::Decisions,
         what: "a replica joins the in-sync set without the data that its master began with",
-        file: "control/cluster/src/observed.rs",
+        file: "control/planner/src/observed.rs",
         right: "state.opid_epoch < shard.epoch && missing > 0",
         wrong: "false",
     },
     Mistake {
         check: Check::Decisions,
         what: "a master that is switched over leaves the in-sync set at once",
-        file: "control/cluster/src/observed.rs",
+        file: "control/planner/src/observed.rs",
         right: "is_led && shard.master() != Some(*id)",
         wrong: "is_led",
     },
     Mistake {
         check: Check::Decisions,
         what: "a node may become master in the middle of its sync",
-        file: "control/cluster/src/mastership/failover.rs",
+        file: "control/planner/src/mastership/failover.rs",
         right: "state.role == NodeRole::Replica && state.phase == NodePhase::Syncing",
         wrong: "false",
     },
     Mistake {
         check: Check::Decisions,
         what: "the longer log wins, whatever its epoch",
-        file: "control/cluster/src/mastership/failover.rs",
+        file: "control/planner/src/mastership/failover.rs",
         right: "self.state.position()",
         wrong: "Position { epoch: base::Epoch(0), opid: self.state.opid }",
     },
     Mistake {
         check: Check::Decisions,
         what: "a new leader of the config servers does not reckon with the leases of the one before",
-        file: "control/cluster/src/mastership/seen.rs",
+        file: "control/planner/src/mastership/seen.rs",
         right: "Leases { leading_since, granted: BTreeMap::new() }",
         wrong: "Leases { leading_since: Tick(0), granted: BTreeMap::new() }",
     },
@@ -113,14 +113,14 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Mastership,
         what: "a lease is granted to another node before the old one has ended",
-        file: "control/cluster/src/mastership/seen.rs",
+        file: "control/planner/src/mastership/seen.rs",
         right: "newest.max(self.leading_since).plus_ms(ttl_ms + MARGIN_MS)",
         wrong: "newest.max(self.leading_since).plus_ms(ttl_ms / 3)",
     },
     Mistake {
         check: Check::Mastership,
         what: "a node joins the set before the master counts with it",
-        file: "control/cluster/src/mastership/in_sync.rs",
+        file: "control/planner/src/mastership/in_sync.rs",
         right: "held >= version",
         wrong: "held < u64::MAX",
     },
@@ -169,28 +169,28 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Mastership,
         what: "a switchover does not hold the writes of the old master",
-        file: "control/cluster/src/mastership/switchover.rs",
+        file: "control/planner/src/mastership/switchover.rs",
         right: "!master.fenced || seen.is_none_or(|seen| seen.revision < revision)",
         wrong: "seen.is_none()",
     },
     Mistake {
         check: Check::Mastership,
         what: "a switchover does not wait until the target has everything",
-        file: "control/cluster/src/mastership/switchover.rs",
+        file: "control/planner/src/mastership/switchover.rs",
         right: "target.position() != master.position()",
         wrong: "target.position() > master.position()",
     },
     Mistake {
         check: Check::Mastership,
         what: "any node may become master, in the set or not",
-        file: "control/cluster/src/mastership/failover.rs",
+        file: "control/planner/src/mastership/failover.rs",
         right: "rule == Rule::InSync && !shard.in_sync.contains(&id)",
         wrong: "rule == Rule::InSync && shard.in_sync.is_empty()",
     },
     Mistake {
         check: Check::Mastership,
         what: "slots change their shard before the last write to them has arrived there",
-        file: "control/cluster/src/resharding/mod.rs",
+        file: "control/planner/src/resharding/mod.rs",
         right: "seen.fenced_at().zip(taken).is_some_and(|(last, it)| it.op >= last)",
         wrong: "seen.fenced_at().is_some()",
     },
@@ -218,14 +218,14 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Replication,
         what: "an order of an epoch that is over is obeyed",
-        file: "data/kernel/src/replicate/orders.rs",
+        file: "data/node/src/replicate/orders.rs",
         right: "epoch < newest",
         wrong: "false",
     },
     Mistake {
         check: Check::Replication,
         what: "a new master writes on in the epoch of the one before",
-        file: "data/kernel/src/replicate/mod.rs",
+        file: "data/node/src/replicate/mod.rs",
         right: "log.epoch() < self.epoch",
         wrong: "log.epoch() < Epoch(1)",
     },
@@ -239,14 +239,14 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Cuts,
         what: "a cut is drawn however late the answers are",
-        file: "data/kernel/src/cuts.rs",
+        file: "data/node/src/cuts.rs",
         right: "now.ms_since(since) >= DRAW_MS",
         wrong: "false",
     },
     Mistake {
         check: Check::Cuts,
         what: "a new master does not hold for the one that wrote the mark of a cut",
-        file: "data/kernel/src/cuts.rs",
+        file: "data/node/src/cuts.rs",
         right: "NewestCut { number, op: 0, known_at: Some(now) }",
         wrong: "NewestCut { number, op: 0, known_at: None }",
     },
@@ -302,28 +302,28 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Fences,
         what: "the stream of a move goes on after the fence",
-        file: "data/kernel/src/moves/give.rs",
+        file: "data/node/src/moves/give.rs",
         right: "fence.op == 0",
         wrong: "true",
     },
     Mistake {
         check: Check::Fences,
         what: "the taker of slots applies what comes after the fence",
-        file: "data/kernel/src/moves/take.rs",
+        file: "data/node/src/moves/take.rs",
         right: "self.is_after_fence(&record)",
         wrong: "false",
     },
     Mistake {
         check: Check::Moves,
         what: "the giver deletes its copy before the taker serves the slots",
-        file: "data/kernel/src/moves.rs",
+        file: "data/node/src/moves.rs",
         right: "Release::default()",
         wrong: "Release::at_once(keys)",
     },
     Mistake {
         check: Check::Moves,
         what: "a copy of slots counts although its digests differ",
-        file: "data/kernel/src/moves/comparison.rs",
+        file: "data/node/src/moves/comparison.rs",
         right: "found.is_empty()",
         wrong: "true",
     },

@@ -1,7 +1,7 @@
 //! `pollux drill`
 
 use clap::{Args, Subcommand};
-use cluster::drills::{SECONDS_MAX, SECONDS_MIN};
+use planner::drills::{SECONDS_MAX, SECONDS_MIN};
 
 use super::at::At;
 use super::value::duration;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use api::Sha256;
 use clap::{Args, Subcommand};
-use cluster::upgrades::policy::{TIMEOUT_SECONDS, TRIAL_SECONDS, WINDOW_SECONDS};
+use planner::upgrades::policy::{TIMEOUT_SECONDS, TRIAL_SECONDS, WINDOW_SECONDS};
 
 use super::at::At;
 use super::value::{duration, timeout};

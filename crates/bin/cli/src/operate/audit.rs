@@ -3,7 +3,7 @@
 use anyhow::Result;
 use api::client::audit::Search;
 use api::{AuditEntry, Event};
-use cluster::state::EVENTS_COUNT_MAX;
+use planner::state::EVENTS_COUNT_MAX;
 
 use super::connection::{connect, unreachable};
 use crate::args;

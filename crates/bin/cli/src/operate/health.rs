@@ -8,8 +8,8 @@ use std::path::Path;
 use anyhow::Result;
 use api::client::{Client, ClientError};
 use api::{ClusterStatus, Health, HealthWord, majority};
-use cluster::status::health::report;
 use control::probe::serves;
+use planner::status::health::report;
 
 use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};
 use crate::args;

@@ -18,7 +18,7 @@ use api::{
     InstanceSummary, OperationKind, Source, SourceState, routes,
 };
 use base::clock;
-use cluster::import::progress::{FirstCopy, file_cutover};
+use planner::import::progress::{FirstCopy, file_cutover};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};

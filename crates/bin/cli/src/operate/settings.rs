@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use api::client::Client;
 use api::{ChangeInstance, ChangeUser, Edition, InstanceSettings, InstanceStatus, size_text};
-use cluster::access::has_password;
-use cluster::placement::addresses;
+use planner::access::has_password;
+use planner::placement::addresses;
 use protocol::parameters::is_without_effect;
 
 use super::access;

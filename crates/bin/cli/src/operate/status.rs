@@ -6,7 +6,7 @@ use api::{
     Capabilities, CapabilityStatus, Edition, HealthWord, InstanceStatus, NodeStatus, Restoring,
     ShardStatus, Status,
 };
-use cluster::status::health::{Finding, findings, keep_instances};
+use planner::status::health::{Finding, findings, keep_instances};
 
 use super::connection::{DIAGNOSIS_WAIT, await_first_instance, connect};
 use super::{alarm, backup, health, set, sharded};

@@ -9,7 +9,7 @@ use api::{
     Edition, ErrorCode, ProxyWord, Status, SurvivingCopy, TakeoverPlan, TakeoverRequest,
     TakeoverShard,
 };
-use cluster::config_recovery::model::REVISIONS_MAX;
+use planner::config_recovery::model::REVISIONS_MAX;
 use tokio::time::{Instant, sleep};
 
 use super::connection::unreachable;

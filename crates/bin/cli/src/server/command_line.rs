@@ -9,7 +9,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kernel::config::file::{self, Directive, Place};
+use node::config::file::{self, Directive, Place};
 
 use crate::out::Trouble;
 use crate::secrets;

@@ -17,8 +17,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process;
 
-use kernel::config::{LogFormat, TimestampFormat};
-use kernel::journal;
+use node::config::{LogFormat, TimestampFormat};
+use node::journal;
 use serde_json::json;
 use tracing::field::{Field, Visit};
 use tracing::subscriber::Interest;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use api::{CreateInstance, HOST_BIND, Place};
 use base::Durability;
-use cluster::hosts::model::Host;
-use cluster::instances::settings::first_params;
-use cluster::placement::{addresses, ports};
-use cluster::state::State;
+use planner::hosts::model::Host;
+use planner::instances::settings::first_params;
+use planner::placement::{addresses, ports};
+use planner::state::State;
 
 use crate::layout::{INSTANCE, Layout};
 use crate::out::Trouble;

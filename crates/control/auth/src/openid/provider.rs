@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use cluster::users::model::Provider;
 use perimeter::outbound;
+use planner::users::model::Provider;
 use reqwest::{RequestBuilder, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

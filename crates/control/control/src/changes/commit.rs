@@ -1,7 +1,7 @@
 //! How a request changes the state: with a command that a majority of the config servers confirms.
 
 use api::{ApiError, ErrorCode};
-use cluster::state::{Applied, Command, Rejected};
+use planner::state::{Applied, Command, Rejected};
 
 use crate::consensus::ProposeError;
 use crate::controller::Controller;

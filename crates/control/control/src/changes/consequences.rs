@@ -1,13 +1,13 @@
-//! Gathers the workload of an instance, and names what a change costs: see [`cluster::instances::consequences`].
+//! Gathers the workload of an instance, and names what a change costs: see [`planner::instances::consequences`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::ApiError;
 use browser::{Browser, InstanceClient, RequestKind};
-use cluster::instances::consequences::{self, Needs, Shape, Sharing, Workload, memory};
-use cluster::instances::fit;
-use cluster::state::Command;
+use planner::instances::consequences::{self, Needs, Shape, Sharing, Workload, memory};
+use planner::instances::fit;
+use planner::state::Command;
 
 use super::facts::{TOP_KEYS_MAX, ask_for_top_keys, no_instance};
 use crate::controller::Controller;

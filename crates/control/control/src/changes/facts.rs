@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use api::{ApiError, ErrorCode};
 use base::{ShardId, Tick, clock};
-use cluster::observed::Observed;
-use cluster::placement::ports;
-use cluster::state::State;
+use planner::observed::Observed;
+use planner::placement::ports;
+use planner::state::State;
 
 use crate::controller::Controller;
 

@@ -1,4 +1,4 @@
-//! Checks a change of an instance before it is committed: see [`cluster::instances::fit`].
+//! Checks a change of an instance before it is committed: see [`planner::instances::fit`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use api::{ApiError, ErrorCode};
 use base::clock;
 use browser::{Browser, InstanceClient, RequestKind};
-use cluster::instances::fit::{self, Findings, LargeSlots};
-use cluster::placement::resources;
-use cluster::state::{Command, Rejected, State};
 use futures_util::future::try_join_all;
+use planner::instances::fit::{self, Findings, LargeSlots};
+use planner::placement::resources;
+use planner::state::{Command, Rejected, State};
 
 use super::commit::not_proposed;
 use crate::consensus::ProposeError;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{ApiError, ErrorCode};
-use cluster::config_recovery::unknown;
-use cluster::placement::{addresses, ports, relocation};
-use cluster::state::Command;
+use planner::config_recovery::unknown;
+use planner::placement::{addresses, ports, relocation};
+use planner::state::Command;
 
 use super::commit::not_proposed;
 use crate::consensus::ProposeError;
@@ -58,7 +58,7 @@ pub(crate) fn check_name(controller: &Controller, name: &str) -> Result<(), ApiE
     let left = controller.with(|state, observed, now| {
         let instance = state.instances.get(name).filter(|instance| instance.deleting)?;
         let left = relocation::left(state, observed, instance, now);
-        let text = |node: &cluster::state::Node| {
+        let text = |node: &planner::state::Node| {
             let silent_ms = observed.host_silent_ms(&node.host, now);
             let is_silent = silent_ms >= state.timing.host_silent_ms;
             (node.id, node.host.clone(), is_silent.then_some(silent_ms / 1000))

@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use axum::http::HeaderMap;
-use cluster::state::State;
+use planner::state::State;
 use reqwest::RequestBuilder;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};

@@ -5,10 +5,10 @@
 use std::io;
 use std::sync::Arc;
 
-use cluster::state::State;
 use futures_util::{Stream, StreamExt as _};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use planner::state::State;
 use tokio::sync::watch;
 
 use super::log::{Store, decode, encode};

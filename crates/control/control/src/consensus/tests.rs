@@ -42,7 +42,7 @@ async fn the_store_passes_the_conformance_suite() {
 fn released_commands_keep_their_positions() {
     let position = |command: Command| postcard::to_allocvec(&command).expect("bytes")[0];
     assert_eq!(position(Command::EndDrill { id: 1, is_back: true }), 46, "the last one of 0.1.0");
-    let change = cluster::users::model::PeopleChange::OpenReading { is_open: true };
+    let change = planner::users::model::PeopleChange::OpenReading { is_open: true };
     assert_eq!(position(change.into()), 75, "the last one of 0.2.0");
 }
 
@@ -101,7 +101,7 @@ async fn until_it_leads(consensus: &Consensus) {
 
 #[tokio::test]
 async fn a_new_command_waits_until_the_upgrade_is_finished() {
-    use cluster::upgrades::model::{Terms, UpgradeChange};
+    use planner::upgrades::model::{Terms, UpgradeChange};
     let (_dir, store, machine) = Fresh.build().await.expect("a store");
     let members = Members::Founders(BTreeMap::from([(1, "127.0.0.1:1".to_owned())]));
     let started = Consensus::start((store, machine), identity(), &members, ClusterId(1), peers());
@@ -233,7 +233,7 @@ async fn leader_with_large_entries(dir: &Path) -> Consensus {
     until_it_leads(&leader).await;
     for id in ["a", "b", "c"] {
         let expires = base::UnixMs(u64::MAX);
-        let invite = cluster::hosts::model::Invite { hash: id.repeat(LARGE_BYTES), expires };
+        let invite = planner::hosts::model::Invite { hash: id.repeat(LARGE_BYTES), expires };
         leader.propose(Command::Invite { id: id.into(), invite }).await.expect("commit");
     }
     leader

@@ -9,8 +9,8 @@ use std::fmt::Write as _;
 use base::metric::{Kind, METRICS, Metric, bucket_end_us};
 use base::prometheus::{self, UP};
 use base::{NodeId, ProxyId};
-use cluster::state::{Shard, State};
 use metrics::UNKNOWN;
+use planner::state::{Shard, State};
 
 use super::row::{self, Row, Subject};
 
@@ -182,7 +182,7 @@ fn help(about: &str) -> String {
 #[cfg(test)]
 mod tests {
     use base::ShardId;
-    use cluster::hosts::model::Host;
+    use planner::hosts::model::Host;
     use serde_json::json;
 
     use super::*;

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use api::{GlobalStatus, LatestMetrics, MetricsReport, RecoveryStatus};
 use base::UnixMs;
-use cluster::state::State;
 use metrics::UNKNOWN;
+use planner::state::State;
 
 use super::row::{self, Row, Subject};
 use super::track::{Ahead, Recent, Track, differences};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use base::metric::{Kind, Metric, Whole};
-use cluster::state::{Instance, State};
 use metrics::UNKNOWN;
+use planner::state::{Instance, State};
 
 use super::row::{self, Row};
 

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use api::progress::Progress;
 use api::{ApiError, ErrorCode};
-use cluster::backups;
-use cluster::backups::model::BackupChange;
-use cluster::observed::Observed;
-use cluster::operations::model::Phase;
-use cluster::state::{Command, Instance, State};
+use planner::backups;
+use planner::backups::model::BackupChange;
+use planner::observed::Observed;
+use planner::operations::model::Phase;
+use planner::state::{Command, Instance, State};
 
 use super::runner::{Runner, conflict};
 

@@ -14,12 +14,12 @@ use api::{
     ApiError, CutoverOutcome, CutoverRequest, Ending, ErrorCode, OperationKind, SourceState,
 };
 use base::{Tick, UnixMs, clock};
-use cluster::import::cutover::{LOST_MS, is_complete, is_unfenced, remedy_of_stop};
-use cluster::import::progress::FILE_HINT;
-use cluster::observed::Observed;
-use cluster::operations::model::{Outcome, Phase};
-use cluster::state::{Command, State};
-use cluster::status::instance_status;
+use planner::import::cutover::{LOST_MS, is_complete, is_unfenced, remedy_of_stop};
+use planner::import::progress::FILE_HINT;
+use planner::observed::Observed;
+use planner::operations::model::{Outcome, Phase};
+use planner::state::{Command, State};
+use planner::status::instance_status;
 
 use super::runner::{self, Runner, conflict};
 use crate::changes::commit::commit;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::{ApiError, Capability, Erased, Erasure, ErrorCode, TransferTask, is_shared};
-use cluster::backups::model::BackupChange;
+use planner::backups::model::BackupChange;
 
 use super::runner::Runner;
 use super::workers::worker;

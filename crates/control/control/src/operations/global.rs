@@ -1,13 +1,13 @@
-//! Operations on global instances. The planners of `cluster::global` do the work, and these tasks wait for it.
+//! Operations on global instances. The planners of `planner::global` do the work, and these tasks wait for it.
 
 use api::{ApiError, ErrorCode, OperationKind};
-use cluster::global::actions::Action;
-use cluster::global::model::Global;
-use cluster::global::phase::GlobalPhase;
-use cluster::global::progress;
-use cluster::global::report::Region;
-use cluster::operations::model::{Operation, OperationCommand, Phase};
-use cluster::state::{Command, State};
+use planner::global::actions::Action;
+use planner::global::model::Global;
+use planner::global::phase::GlobalPhase;
+use planner::global::progress;
+use planner::global::report::Region;
+use planner::operations::model::{Operation, OperationCommand, Phase};
+use planner::state::{Command, State};
 
 use super::runner::Runner;
 use super::watch;

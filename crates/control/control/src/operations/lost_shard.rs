@@ -9,13 +9,13 @@ use api::{
     PlanNotes, RecoveryPlan, RestoreShard, Seed, ShardRestored, TransferTask, is_shared,
 };
 use base::ShardId;
-use cluster::observed::Observed;
-use cluster::operations::model::Phase;
-use cluster::restore::lost;
-use cluster::restore::model::SeededShard;
-use cluster::restore::recovery::Joined;
-use cluster::state::{Shard, State};
 use futures_util::future::join_all;
+use planner::observed::Observed;
+use planner::operations::model::Phase;
+use planner::restore::lost;
+use planner::restore::model::SeededShard;
+use planner::restore::recovery::Joined;
+use planner::state::{Shard, State};
 
 use super::restore_room::{self, Stored};
 use super::runner::{Runner, conflict};

@@ -12,12 +12,12 @@ use api::{
     ServerUse, Survey, SwitchMigration, TransferTask,
 };
 use base::{Tick, UnixMs, clock};
-use cluster::instances::consequences::migration::of_cutover;
-use cluster::migration::model::{Migration, MigrationChange, MigrationPhase};
-use cluster::migration::view;
-use cluster::observed::Observed;
-use cluster::operations::model::{Outcome, Phase};
-use cluster::state::{Command, Instance, State};
+use planner::instances::consequences::migration::of_cutover;
+use planner::migration::model::{Migration, MigrationChange, MigrationPhase};
+use planner::migration::view;
+use planner::observed::Observed;
+use planner::operations::model::{Outcome, Phase};
+use planner::state::{Command, Instance, State};
 
 use super::runner::{Runner, conflict};
 use super::workers;

@@ -1,4 +1,4 @@
-//! Carries out operations on the leader. Their record is in [`cluster::operations`].
+//! Carries out operations on the leader. Their record is in [`planner::operations`].
 //!
 //! ```text
 //!   handler: check, begin --Raft--> State.operations --> supervisor --> a task for each running operation

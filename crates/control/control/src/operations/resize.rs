@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use api::{ApiError, Edition, ScaleRequest};
-use cluster::instances::model::SpecChange;
-use cluster::restore::{Resize, resize};
-use cluster::state::Command;
+use planner::instances::model::SpecChange;
+use planner::restore::{Resize, resize};
+use planner::state::Command;
 
 use super::runner::{Runner, is_interruption};
 use super::scale;

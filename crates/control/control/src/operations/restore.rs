@@ -16,16 +16,16 @@ use api::{
     Target, TransferTask, is_shared,
 };
 use base::{UnixMs, clock};
-use cluster::backups::model::{BackupChange, Backups};
-use cluster::backups::{self, Archiving, LastWrites};
-use cluster::global::restores;
-use cluster::instances::fit;
-use cluster::operations::model::{Phase, RECENT_MS, Restore, is_recent};
-use cluster::restore::model::{RecoveryChange, Restoration};
-use cluster::restore::recovery::{self, Damage, Joined, Wish, stand_in};
-use cluster::restore::{Inheritance, has_lapsed, inheritance, why_not_switched};
-use cluster::state::{Command, Instance, State};
 use futures_util::future::join_all;
+use planner::backups::model::{BackupChange, Backups};
+use planner::backups::{self, Archiving, LastWrites};
+use planner::global::restores;
+use planner::instances::fit;
+use planner::operations::model::{Phase, RECENT_MS, Restore, is_recent};
+use planner::restore::model::{RecoveryChange, Restoration};
+use planner::restore::recovery::{self, Damage, Joined, Wish, stand_in};
+use planner::restore::{Inheritance, has_lapsed, inheritance, why_not_switched};
+use planner::state::{Command, Instance, State};
 use serde::de::IgnoredAny;
 
 use super::restore_plan::{PLANNED, plan_up_to_writes};

@@ -11,13 +11,13 @@ use api::{
     Usage,
 };
 use base::clock;
-use cluster::instances::fit;
-use cluster::migration::model::MigrationChange;
-use cluster::migration::orders;
-use cluster::operations::model::{Outcome, Phase};
-use cluster::restore::file::{self, FileLoad};
-use cluster::restore::recovery::{Damage, stand_in};
-use cluster::state::{Command, State};
+use planner::instances::fit;
+use planner::migration::model::MigrationChange;
+use planner::migration::orders;
+use planner::operations::model::{Outcome, Phase};
+use planner::restore::file::{self, FileLoad};
+use planner::restore::recovery::{Damage, stand_in};
+use planner::state::{Command, State};
 
 use super::restore::{self, ATTEND_EVERY, Loaded, REMOVED_MAX};
 use super::runner::{Runner, conflict, is_interruption};

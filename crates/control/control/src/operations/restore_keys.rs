@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use api::progress::Progress;
 use api::{ApiError, Destination, ErrorCode, KeysOutcome, KeysRequest, TargetNode, TransferTask};
 use base::{ShardId, SlotSet, clock, patterns};
-use cluster::operations::model::{Phase, Restore};
-use cluster::restore::misfit;
-use cluster::restore::model::{KeysRestored, RecoveryChange};
-use cluster::restore::recovery::{self, Joined};
-use cluster::state::{Command, Shard};
+use planner::operations::model::{Phase, Restore};
+use planner::restore::misfit;
+use planner::restore::model::{KeysRestored, RecoveryChange};
+use planner::restore::recovery::{self, Joined};
+use planner::state::{Command, Shard};
 
 use super::restore_plan::PLANNED;
 use super::runner::Runner;

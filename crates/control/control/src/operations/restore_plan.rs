@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use api::{ApiError, ErrorCode, Origin, RecoveryPlan, Target, TransferTask};
 use base::calendar::DateTime;
-use cluster::restore;
-use cluster::restore::recovery::{self, Joined};
 use futures_util::future::join_all;
+use planner::restore;
+use planner::restore::recovery::{self, Joined};
 
 use super::runner::Runner;
 use super::workers::readers;

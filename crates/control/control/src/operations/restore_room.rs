@@ -1,4 +1,4 @@
-//! Checks that the data of a restore fits, before any node gets it: see [`cluster::instances::fit`].
+//! Checks that the data of a restore fits, before any node gets it: see [`planner::instances::fit`].
 //!
 //! Measuring takes as long as loading the data. So a guess may let a restore pass, and only a measurement refuses it.
 
@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use api::{ApiError, Capability, OperationKind, TransferTask, Usage};
 use base::ShardId;
-use cluster::instances::fit;
-use cluster::restore::recovery::Joined;
-use cluster::state::Command;
+use planner::instances::fit;
+use planner::restore::recovery::Joined;
+use planner::state::Command;
 
 use super::restore_plan::PLANNED;
 use super::runner::{Runner, conflict};

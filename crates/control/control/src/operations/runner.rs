@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use api::progress::Progress;
 use api::{ApiError, ErrorCode, OperationKind, TransferTask};
 use base::{Tick, clock};
-use cluster::observed::Observed;
-use cluster::operations::find;
-use cluster::operations::model::{Operation, OperationCommand, Outcome, Phase, is_recent};
-use cluster::state::{Command, Instance, State};
+use planner::observed::Observed;
+use planner::operations::find;
+use planner::operations::model::{Operation, OperationCommand, Outcome, Phase, is_recent};
+use planner::state::{Command, Instance, State};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use api::{ApiError, ErrorCode, OperationKind, ScalePlan, ScaleRequest};
 use browser::Browser;
-use cluster::instances::fit::after;
-use cluster::operations::model::{Operation, Phase};
-use cluster::resharding::model::SlotChange;
-use cluster::resharding::scaling::{self, Plan, moves};
-use cluster::restore::model::ShardChange;
-use cluster::state::{Command, Shard, State};
+use planner::instances::fit::after;
+use planner::operations::model::{Operation, Phase};
+use planner::resharding::model::SlotChange;
+use planner::resharding::scaling::{self, Plan, moves};
+use planner::restore::model::ShardChange;
+use planner::state::{Command, Shard, State};
 
 use super::runner::begin_with;
 use crate::changes::commit::not_proposed;

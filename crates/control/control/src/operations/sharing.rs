@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{ProbeStep, TransferTask};
-use cluster::backups::{SharingTest, sharing_tests};
 use futures_util::future::join_all;
+use planner::backups::{SharingTest, sharing_tests};
 use tokio::time::{sleep, timeout_at};
 
 use super::workers::ask;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{ApiError, Backup, ErrorCode, TransferTask, is_shared};
 use base::ShardId;
-use cluster::backups::{self, Found, Place};
+use planner::backups::{self, Found, Place};
 
 use super::runner::Runner;
 use super::workers::{readers, worker, workers};

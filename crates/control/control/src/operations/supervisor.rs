@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use api::{ApiError, OperationKind};
 use base::Tick;
-use cluster::global::phase::GlobalPhase;
-use cluster::migration::model::{MigrationChange, MigrationPhase};
-use cluster::operations::model::{Operation, Outcome, Phase};
-use cluster::state::{Command, State};
-use cluster::zones::model::ZoneChange;
+use planner::global::phase::GlobalPhase;
+use planner::migration::model::{MigrationChange, MigrationPhase};
+use planner::operations::model::{Operation, Outcome, Phase};
+use planner::state::{Command, State};
+use planner::zones::model::ZoneChange;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::runner::{Runner, conflict, is_interruption};

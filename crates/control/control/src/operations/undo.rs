@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use api::{ApiError, Origin, Restored, Target};
 use base::ShardId;
-use cluster::backups::model::BackupChange;
-use cluster::operations::model::Phase;
-use cluster::restore::model::Undeletion;
-use cluster::restore::recovery::{Damage, stand_in};
-use cluster::restore::recycle_bin::{ended, is_stopped};
-use cluster::state::Command;
+use planner::backups::model::BackupChange;
+use planner::operations::model::Phase;
+use planner::restore::model::Undeletion;
+use planner::restore::recovery::{Damage, stand_in};
+use planner::restore::recycle_bin::{ended, is_stopped};
+use planner::state::Command;
 
 use super::restore::{Loaded, check_not_replaced, home, overfull, overruled, until_served};
 use super::restore_plan::plan_up_to_writes;

@@ -1,4 +1,4 @@
-//! Carries out an upgrade, or its way back. [`cluster::upgrades`] chooses the steps.
+//! Carries out an upgrade, or its way back. [`planner::upgrades`] chooses the steps.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use api::progress::Progress;
 use api::{ApiError, OperationKind, UpgradeStage};
 use base::clock;
-use cluster::operations::model::{Operation, OperationCommand, Outcome, Phase};
-use cluster::state::Command;
-use cluster::upgrades::model::{Terms, Upgrade, UpgradeChange};
-use cluster::upgrades::pace::Pace;
-use cluster::upgrades::plan::{self, Next};
-use cluster::upgrades::policy::{self, Due};
+use planner::operations::model::{Operation, OperationCommand, Outcome, Phase};
+use planner::state::Command;
+use planner::upgrades::model::{Terms, Upgrade, UpgradeChange};
+use planner::upgrades::pace::Pace;
+use planner::upgrades::plan::{self, Next};
+use planner::upgrades::policy::{self, Due};
 
 use super::runner::{Runner, conflict};
 use super::watch;

@@ -4,15 +4,15 @@
 use api::progress::{self, Drain, Progress};
 use api::{ApiError, Edition, Ending, EventKind, ScaleRequest, SourceState};
 use base::Tick;
-use cluster::import::progress::{FirstCopy, file_cutover};
-use cluster::observed::Observed;
-use cluster::operations::model::{Outcome, Phase, ZoneSwitch};
-use cluster::placement::proxies;
-use cluster::resharding::scaling;
-use cluster::restore::awaits_resize;
-use cluster::state::{Command, State};
-use cluster::status::{instance_status, status};
-use cluster::zones;
+use planner::import::progress::{FirstCopy, file_cutover};
+use planner::observed::Observed;
+use planner::operations::model::{Outcome, Phase, ZoneSwitch};
+use planner::placement::proxies;
+use planner::resharding::scaling;
+use planner::restore::awaits_resize;
+use planner::state::{Command, State};
+use planner::status::{instance_status, status};
+use planner::zones;
 
 use super::runner::{Runner, conflict};
 

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use api::{ApiError, ErrorCode, JobResult, TransferTask, is_shared};
 use base::clock;
-use cluster::backups::have_workers_reported;
-use cluster::observed::Observed;
-use cluster::state::State;
+use planner::backups::have_workers_reported;
+use planner::observed::Observed;
+use planner::state::State;
 use serde::de::DeserializeOwned;
 
 use crate::controller::Controller;

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use api::{AuditEntry, Event};
 use base::UnixMs;
-use cluster::state::State;
+use planner::state::State;
 use redb::{
     Database, Durability, Error, ReadableDatabase as _, ReadableTable as _, Table, TableDefinition,
     WriteTransaction,

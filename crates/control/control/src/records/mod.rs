@@ -26,10 +26,10 @@ use std::time::Duration;
 
 use api::AuditEntry;
 use base::clock;
-use cluster::state::State;
 use file::File;
 pub(crate) use file::{Kind, Record, Span, Wanted};
 use perimeter::throttle::ThrottledWarning;
+use planner::state::State;
 use queue::Queue;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;

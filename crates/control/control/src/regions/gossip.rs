@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ApiError, ErrorCode, GlobalToken};
-use cluster::global::message::Message;
-use cluster::global::model::Global;
-use cluster::global::report::Region;
-use cluster::state::State;
 use gateway::Client;
+use planner::global::message::Message;
+use planner::global::model::Global;
+use planner::global::report::Region;
+use planner::state::State;
 use protocol::global::GlobalAccess;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};

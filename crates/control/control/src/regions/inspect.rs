@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use api::{ApiError, ErrorCode, GlobalConflict, KeyDifference, RegionComparison};
-use cluster::global::model::Global;
 use futures_util::future::join_all;
 use gateway::{Client, Difference};
+use planner::global::model::Global;
 use protocol::global::{Call, Conflict};
 use tokio::time::{sleep, timeout};
 

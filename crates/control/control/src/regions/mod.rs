@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 
 use api::{ApiError, ErrorCode, routes};
 use base::ShardId;
-use cluster::global::message::Message;
-use cluster::global::model::Global;
-use cluster::state::State;
 use futures_util::future::join_all;
 pub(crate) use gossip::{answer, look};
+use planner::global::message::Message;
+use planner::global::model::Global;
+use planner::state::State;
 use protocol::handshake::Peer;
 use tokio::net::TcpSocket;
 use tokio::task::JoinHandle;

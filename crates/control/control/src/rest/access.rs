@@ -7,9 +7,9 @@ use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use cluster::access;
-use cluster::access::model::{AccessChange, ListChange};
-use cluster::state::Command;
+use planner::access;
+use planner::access::model::{AccessChange, ListChange};
+use planner::state::Command;
 
 use super::app::App;
 use super::failure::{Failure, parse};
@@ -74,7 +74,7 @@ async fn change(
 
 async fn groups(State(app): State<App>) -> Result<Json<AccessGroups>, Failure> {
     let state = app.controller.with(|state, _, _| state.access.clone())?;
-    let texts = |networks: &cluster::access::model::Networks| {
+    let texts = |networks: &planner::access::model::Networks| {
         networks.iter().map(ToString::to_string).collect::<Vec<String>>()
     };
     Ok(Json(state.groups.iter().map(|(name, group)| (name.clone(), texts(group))).collect()))

@@ -1,12 +1,12 @@
-//! Gathers the measurements of an instance, for the rules of [`cluster::instances::advice`].
+//! Gathers the measurements of an instance, for the rules of [`planner::instances::advice`].
 
 use api::{Advice, ApiError};
 use axum::Json;
 use axum::extract::{Path, State};
 use base::{NodeId, UnixMs, clock};
 use browser::{InstanceClient, RequestKind};
-use cluster::instances::advice::{OF_INSTANCE, OF_MASTERS, Profile, Usage};
-use cluster::instances::key_groups;
+use planner::instances::advice::{OF_INSTANCE, OF_MASTERS, Profile, Usage};
+use planner::instances::key_groups;
 use protocol::parameters::Values;
 
 use super::app::App;
@@ -48,7 +48,7 @@ pub(super) async fn advise(
         durability: instance.durability,
         shards: instance.shards.len(),
         order_waits: app.controller.with(|state, observed, _| {
-            cluster::instances::advice::order_waits(state, observed, &name)
+            planner::instances::advice::order_waits(state, observed, &name)
         })?,
         has_replicas: nodes.count() > instance.shards.len(),
         has_spec: state.limits.contains_key(&name),

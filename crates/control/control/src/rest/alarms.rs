@@ -13,14 +13,14 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use base::{UnixMs, clock};
-use cluster::alarms::model::{
+use futures_util::future::join_all;
+use planner::alarms::model::{
     Address, AlarmChange, AlarmState, ContactChange, InstanceAlarmChange, Mail, MailSecurity,
     NewAlarm, RaisedAlarm, Recipient, RuleChange, WebhookOptions,
 };
-use cluster::alarms::{Rule as AlarmPreset, changed, find, instance_setting, setting, shown, view};
-use cluster::state::Command;
-use cluster::users::model::Hidden;
-use futures_util::future::join_all;
+use planner::alarms::{Rule as AlarmPreset, changed, find, instance_setting, setting, shown, view};
+use planner::state::Command;
+use planner::users::model::Hidden;
 
 use super::app::App;
 use super::failure::{Failure, parse};

@@ -12,8 +12,8 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use cluster::state;
 use futures_util::stream;
+use planner::state;
 use serde::Deserialize;
 
 use super::app::App;

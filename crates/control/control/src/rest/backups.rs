@@ -8,10 +8,10 @@ use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use cluster::backups;
-use cluster::backups::model::BackupChange;
-use cluster::operations::model::{Operation, Phase};
 use futures_util::FutureExt as _;
+use planner::backups;
+use planner::backups::model::BackupChange;
+use planner::operations::model::{Operation, Phase};
 
 use super::app::App;
 use super::failure::{Failure, parse};

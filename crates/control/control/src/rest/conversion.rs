@@ -4,9 +4,9 @@ use api::{
     ApiError, Capability, ChangeInstance, Edition, ErrorCode, OperationKind, PROXIES,
     PROXIES_DEFAULT, ValidationError,
 };
-use cluster::operations::model::{Operation, Phase};
-use cluster::placement::addresses;
-use cluster::state::{Command, Node};
+use planner::operations::model::{Operation, Phase};
+use planner::placement::addresses;
+use planner::state::{Command, Node};
 
 use super::app::App;
 use super::instances::check_agents;

@@ -10,12 +10,12 @@ use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use cluster::backups::model::BackupChange;
-use cluster::backups::{self, Archiving, LastWrites};
-use cluster::observed::Observed;
-use cluster::restore::model::{Keep, Undeletion};
-use cluster::restore::{self, recycle_bin};
-use cluster::state::State as Desired;
+use planner::backups::model::BackupChange;
+use planner::backups::{self, Archiving, LastWrites};
+use planner::observed::Observed;
+use planner::restore::model::{Keep, Undeletion};
+use planner::restore::{self, recycle_bin};
+use planner::state::State as Desired;
 
 use super::app::App;
 use super::failure::{Failure, parse};

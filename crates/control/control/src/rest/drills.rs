@@ -6,9 +6,9 @@ use api::{ApiError, DrillPlan, DrillRequest, ErrorCode};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use cluster::drills::model::NetworkDrillChange;
-use cluster::drills::{self, Refused, SECONDS_DEFAULT, ServerSockets, Wish};
-use cluster::state::{Command, State as Desired};
+use planner::drills::model::NetworkDrillChange;
+use planner::drills::{self, Refused, SECONDS_DEFAULT, ServerSockets, Wish};
+use planner::state::{Command, State as Desired};
 
 use super::app::App;
 use super::failure::{Failure, parse};
@@ -54,7 +54,7 @@ pub(super) fn server_sockets(app: &App) -> ServerSockets {
 
 fn describe(
     state: &Desired,
-    drill: &cluster::drills::model::Drill,
+    drill: &planner::drills::model::Drill,
     voters: &[String],
     wish: Wish<'_>,
 ) -> DrillPlan {

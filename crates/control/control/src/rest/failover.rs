@@ -13,13 +13,13 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use base::{NodeId, ShardId, Tick};
-use cluster::mastership::failover::{Rule, Verdict, choose, record};
-use cluster::mastership::switchover::{
+use futures_util::future::join_all;
+use planner::mastership::failover::{Rule, Verdict, choose, record};
+use planner::mastership::switchover::{
     TIMEOUT_DEFAULT_MS, TIMEOUT_MAX_MS, is_complete, knows_successors, leave_host as leave,
 };
-use cluster::observed::Observed;
-use cluster::state::{Command, Mastership, Shard, State as Desired};
-use futures_util::future::join_all;
+use planner::observed::Observed;
+use planner::state::{Command, Mastership, Shard, State as Desired};
 
 use super::app::App;
 use super::failure::{Failure, parse};

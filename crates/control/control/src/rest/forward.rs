@@ -21,7 +21,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use base::clock;
-use cluster::state::State;
+use planner::state::State;
 use tokio::time::{timeout, timeout_at};
 
 use super::app::App;

@@ -18,7 +18,7 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use cluster::status::health::{Report, keep_instances, report};
+use planner::status::health::{Report, keep_instances, report};
 
 use super::app::App;
 use super::failure::Failure;

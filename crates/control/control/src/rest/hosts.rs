@@ -13,16 +13,16 @@ use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use base::clock;
-use cluster::config_recovery::outdated;
-use cluster::global::kept_log;
-use cluster::hosts::clocks;
-use cluster::hosts::model::Speaker;
-use cluster::operations::model::{Operation, Phase};
-use cluster::orders::{instance_names, orders, proxy_orders, removals, trust_order};
-use cluster::state::{Command, State as DesiredState};
-use cluster::upgrades::model::Service;
-use cluster::users::model::PeopleChange;
-use cluster::{access, backups, drills, status, upgrades};
+use planner::config_recovery::outdated;
+use planner::global::kept_log;
+use planner::hosts::clocks;
+use planner::hosts::model::Speaker;
+use planner::operations::model::{Operation, Phase};
+use planner::orders::{instance_names, orders, proxy_orders, removals, trust_order};
+use planner::state::{Command, State as DesiredState};
+use planner::upgrades::model::Service;
+use planner::users::model::PeopleChange;
+use planner::{access, backups, drills, status, upgrades};
 use serde::Deserialize;
 use tokio::sync::watch;
 use trust::{Issued, Role};
@@ -143,13 +143,13 @@ fn orders_for(app: &App, report: &HostReport) -> Result<HostOrders, ApiError> {
                 .map(|order| backups::with_wait(observed, order, now))
                 .map(|order| backups::with_protection(state, observed, order))
                 .map(|order| kept_log::with_confirmation(state, observed, order, now))
-                .map(|order| cluster::orders::for_agent(order, &report.agent))
+                .map(|order| planner::orders::for_agent(order, &report.agent))
                 .chain(removals(state, report))
                 .collect(),
             proxies: proxy_orders(state, host),
             address: state.hosts.get(host).and_then(|host| host.place.address),
-            routed: cluster::mastership::routed::addresses(state, host),
-            proxy_vips: cluster::mastership::routed::proxy_vips(state, host),
+            routed: planner::mastership::routed::addresses(state, host),
+            proxy_vips: planner::mastership::routed::proxy_vips(state, host),
             routes: maps.new,
             same_routes: maps.same,
             access: access.new,

@@ -10,7 +10,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use base::text::shortened;
-use cluster::operations::model::{Operation, Outcome, Phase};
+use planner::operations::model::{Operation, Outcome, Phase};
 use serde::Deserialize;
 
 use super::app::App;

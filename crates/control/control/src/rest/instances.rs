@@ -13,14 +13,14 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use base::endpoint::VIP;
 use base::{Durability, RedisVersion, ShardId};
-use cluster::config_recovery::unknown;
-use cluster::instances::model::{Limits, SpecChange};
-use cluster::instances::settings;
-use cluster::mastership::vip;
-use cluster::operations::model::Operation;
-use cluster::state::Command;
-use cluster::status::status;
-use cluster::zones::model::ZoneChange;
+use planner::config_recovery::unknown;
+use planner::instances::model::{Limits, SpecChange};
+use planner::instances::settings;
+use planner::mastership::vip;
+use planner::operations::model::Operation;
+use planner::state::Command;
+use planner::status::status;
+use planner::zones::model::ZoneChange;
 use protocol::parameters::{PARAMETERS, REDIS_VERSION, capability_of};
 use serde::Deserialize;
 
@@ -153,7 +153,7 @@ pub(super) fn summary(app: &App, name: &str) -> Result<InstanceSummary, ApiError
     let state = app.controller.consensus.state();
     let made = state.instances.get(name).ok_or_else(|| no_instance(name))?;
     let endpoint = state.endpoints(made).into_iter().next().unwrap_or_default();
-    let of_it = |node: &&cluster::state::Node| made.shards.contains(&node.shard);
+    let of_it = |node: &&planner::state::Node| made.shards.contains(&node.shard);
     let nodes = state.nodes.values().filter(of_it).map(|node| node.id).collect();
     let (name, edition, shards) = (made.name.clone(), made.edition, made.shards.clone());
     Ok(InstanceSummary {
@@ -223,7 +223,7 @@ pub(super) async fn change(
         commands.push(Command::SetDurability { name: name.clone(), durability });
     }
     if request.zones.is_some() || request.prefer_zone.is_some() {
-        let after = cluster::instances::fit::after(&app.controller.consensus.state(), &commands);
+        let after = planner::instances::fit::after(&app.controller.consensus.state(), &commands);
         after.map_err(|rejected| fit::refusal(&app.controller, rejected))?;
     }
     if request.dry_run {

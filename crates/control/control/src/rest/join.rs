@@ -12,9 +12,9 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use base::{UnixMs, clock, hex};
-use cluster::hosts::model::{Invite, Speaker};
-use cluster::orders::trust_order;
-use cluster::state::{Command, HOSTS_COUNT_MAX};
+use planner::hosts::model::{Invite, Speaker};
+use planner::orders::trust_order;
+use planner::state::{Command, HOSTS_COUNT_MAX};
 use sha2::{Digest as _, Sha256};
 use trust::PIN_DIGITS;
 

@@ -1,4 +1,4 @@
-//! Replaces a shard whose nodes have all lost their data, while the other shards serve: see [`cluster::restore::lost`].
+//! Replaces a shard whose nodes have all lost their data, while the other shards serve: see [`planner::restore::lost`].
 
 use api::{ApiError, Event, OperationKind, RestoreShard};
 use auth::Actor;
@@ -6,8 +6,8 @@ use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use base::ShardId;
-use cluster::operations::model::{Operation, Phase};
-use cluster::restore::lost;
+use planner::operations::model::{Operation, Phase};
+use planner::restore::lost;
 
 use super::app::App;
 use super::failure::parse;

@@ -6,8 +6,8 @@ use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
-use cluster::operations::model::{Operation, Phase};
-use cluster::operations::{self, find};
+use planner::operations::model::{Operation, Phase};
+use planner::operations::{self, find};
 use serde::{Deserialize, Serialize};
 
 use super::app::App;

@@ -4,9 +4,9 @@ use api::{ApiError, ClusterStatus, Status, majority};
 use axum::Json;
 use axum::extract::State;
 use base::clock;
-use cluster::alarms;
-use cluster::certificates::rotation;
-use cluster::status::status as status_of;
+use planner::alarms;
+use planner::certificates::rotation;
+use planner::status::status as status_of;
 
 use super::app::App;
 use super::failure::Failure;

@@ -11,10 +11,10 @@ use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use base::calendar::DateTime;
-use cluster::backups;
-use cluster::global::restores;
-use cluster::operations::model::{Operation, Phase};
-use cluster::restore::model::KeysRestored;
+use planner::backups;
+use planner::global::restores;
+use planner::operations::model::{Operation, Phase};
+use planner::restore::model::KeysRestored;
 use serde::Deserialize;
 
 use super::app::App;

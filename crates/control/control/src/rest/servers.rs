@@ -7,7 +7,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use cluster::state::Command;
+use planner::state::Command;
 
 use super::app::App;
 use super::failure::{Failure, parse};

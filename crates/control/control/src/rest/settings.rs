@@ -8,12 +8,12 @@ use axum::Json;
 use axum::extract::{Path, State};
 use base::patterns;
 use browser::{InstanceClient, RequestKind};
-use cluster::capabilities::{first_lacking, lacking};
-use cluster::instances::consequences;
-use cluster::instances::settings::{self, Wanted};
-use cluster::mastership::vip;
-use cluster::observed::Observed;
-use cluster::state::{Command, Rejected, State as Desired};
+use planner::capabilities::{first_lacking, lacking};
+use planner::instances::consequences;
+use planner::instances::settings::{self, Wanted};
+use planner::mastership::vip;
+use planner::observed::Observed;
+use planner::state::{Command, Rejected, State as Desired};
 use protocol::parameters::{KEEP_TOGETHER, MODULE_SWITCHES, capability_of, known_name};
 
 use super::app::App;

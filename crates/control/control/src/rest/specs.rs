@@ -6,9 +6,9 @@ use api::{
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use cluster::instances::model::{Limits, SpecChange};
-use cluster::resharding::scaling::Plan;
-use cluster::state::Command;
+use planner::instances::model::{Limits, SpecChange};
+use planner::resharding::scaling::Plan;
+use planner::state::Command;
 
 use super::app::App;
 use super::failure::{Failure, parse};

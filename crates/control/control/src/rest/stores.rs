@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::{ApiError, Backup, Capability, ErrorCode, StoreName, TransferTask, is_shared};
-use cluster::backups::{self, SharingTest};
 use futures_util::future::join_all;
+use planner::backups::{self, SharingTest};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 

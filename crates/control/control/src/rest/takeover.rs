@@ -7,11 +7,11 @@ use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::{Extension, Json};
-use cluster::config_recovery::model::is_of_later_group;
-use cluster::config_recovery::takeover::{self, Refusal, Survey};
-use cluster::state::{AdministrationChange, Command, State as DesiredState};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
+use planner::config_recovery::model::is_of_later_group;
+use planner::config_recovery::takeover::{self, Refusal, Survey};
+use planner::state::{AdministrationChange, Command, State as DesiredState};
 
 use super::app::App;
 use super::failure::{Failure, parse};

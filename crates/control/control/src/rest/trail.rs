@@ -8,8 +8,8 @@ use auth::Actor;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::request::Parts;
 use axum::response::Response;
-use cluster::instances::settings::HIDDEN;
-use cluster::operations::find;
+use planner::instances::settings::HIDDEN;
+use planner::operations::find;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 

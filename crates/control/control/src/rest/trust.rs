@@ -4,8 +4,8 @@ use api::{ApiError, ErrorCode, TrustStatus};
 use axum::Json;
 use axum::extract::State;
 use base::{UnixMs, clock};
-use cluster::certificates::rotation;
-use cluster::state::Command;
+use planner::certificates::rotation;
+use planner::state::Command;
 use trust::{Authority, CertificateStatus};
 
 use super::app::App;

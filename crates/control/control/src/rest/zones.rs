@@ -5,10 +5,10 @@ use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use cluster::operations::model::{Operation, Phase, ZoneSwitch};
-use cluster::state::State as Desired;
-use cluster::zones::model::ZoneChange;
-use cluster::zones::{plan, view};
+use planner::operations::model::{Operation, Phase, ZoneSwitch};
+use planner::state::State as Desired;
+use planner::zones::model::ZoneChange;
+use planner::zones::{plan, view};
 
 use super::app::App;
 use super::failure::{Failure, parse};

@@ -7,9 +7,9 @@ use api::client::Client;
 use api::client::audit::Search;
 use api::{AuditEntry, ChangeInstance, Event};
 use base::UnixMs;
-use cluster::state::EVENTS_COUNT_MAX;
-use cluster::users::model::AUDIT_COUNT_MAX;
 use control::Server;
+use planner::state::EVENTS_COUNT_MAX;
+use planner::users::model::AUDIT_COUNT_MAX;
 use serde_json::Value;
 use trust::Name;
 

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use api::{Event, EventKind};
 use base::NodeId;
-use cluster::state::State;
+use planner::state::State;
 
 use crate::view::{Address, Master, Replica, choose_proxy, endpoint, masters};
 

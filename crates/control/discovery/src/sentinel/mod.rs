@@ -19,10 +19,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::{ClusterId, NodeId};
-use cluster::state::State;
 use events::Message;
 use perimeter::inbound::affordable;
 use perimeter::throttle::ThrottledWarning;
+use planner::state::State;
 use session::ClientInfo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{broadcast, watch};

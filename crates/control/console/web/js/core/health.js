@@ -1,4 +1,4 @@
-// Is an instance well? The same rules as those of `pollux health` (crates/control/cluster/src/status/health.rs), with the alarms that are raised.
+// Is an instance well? The same rules as those of `pollux health` (crates/control/planner/src/status/health.rs), with the alarms that are raised.
 
 /** @typedef {"well" | "look" | "down"} Word */
 /** @typedef {{ state: Word, text: string }} Finding */

@@ -1,5 +1,5 @@
 use api::EventKind;
-use cluster::users::model::AuditState;
+use planner::users::model::AuditState;
 use tempfile::TempDir;
 
 use super::*;
