@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, process, thread};
 
 use net::{Driver, TcpOptions};
-use node::alone::import;
-use node::config::file::Directive;
-use node::keyspace::Keyspace;
-use node::limits::Limits;
-use node::node::Node;
-use node::turn::Executor;
+use node::basics::config::file::Directive;
+use node::basics::limits::Limits;
+use node::data::keyspace::Keyspace;
+use node::executor::turn::Executor;
+use node::modes::standalone::import;
+use node::server::node::Node;
 use store::{DATABASES_DEFAULT, Graveyard, Rng, Store};
 use wire::resp::response::{self, Response, ResponseLimits};
 

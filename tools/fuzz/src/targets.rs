@@ -6,7 +6,7 @@ use api::{CreateInstance, FailoverRequest, HostReport, NodeState};
 use base::extended::Extended;
 use base::{Position, glob, number};
 use catalog::{Flag, Group};
-use node::config::{Config, file};
+use node::basics::config::{Config, file};
 use protocol::handshake::Hello;
 use replication::handshake::{ReceivedAnswer, SyncRequest};
 use store::{Graveyard, Rng, Store};

@@ -38,7 +38,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     if Command::new("valgrind").arg("--version").output().is_err() {
         bail!("valgrind is not installed (Debian: valgrind)");
     }
-    let program = build_example_of(root, "--package=kernel", "hot_path")?;
+    let program = build_example_of(root, "--package=node", "hot_path")?;
     let scratch = scratch()?;
     let mut counts = Counts::new();
     for command in COMMANDS {

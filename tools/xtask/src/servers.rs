@@ -66,7 +66,7 @@ pub(crate) fn build_example(root: &Path, name: &str) -> Result<PathBuf> {
     build_example_of(root, "--workspace", name)
 }
 
-/// The same with the features of the packages that `packages` selects, such as `--package=kernel`.
+/// The same with the features of the packages that `packages` selects, such as `--package=node`.
 pub(crate) fn build_example_of(root: &Path, packages: &str, name: &str) -> Result<PathBuf> {
     let folder = cargo_build(root, "release", &["--example", name, packages])?;
     Ok(folder.join("examples").join(name))

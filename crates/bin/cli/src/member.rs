@@ -11,8 +11,8 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use node::config::file;
-use node::member::{Member, MemberError, NodeConf};
+use node::basics::config::file;
+use node::modes::member::{Member, MemberError, NodeConf};
 
 use crate::args;
 use crate::out::Trouble;

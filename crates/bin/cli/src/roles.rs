@@ -89,7 +89,7 @@ pub(crate) async fn agent(args: &args::Agent, programs: Arc<Programs>) -> Result
 /// `pollux config`
 pub(crate) async fn config(args: &args::Config, programs: Arc<Programs>) -> Result<()> {
     // As many clients as its ports take, besides its own files and links.
-    if let Err(error) = node::boot::provide_descriptors(CONNECTIONS_COUNT_MAX) {
+    if let Err(error) = node::basics::boot::provide_descriptors(CONNECTIONS_COUNT_MAX) {
         tracing::warn!(%error, "the limit of open files stays as it is");
     }
     let options = match config_server::options(args).await? {
@@ -154,7 +154,7 @@ pub(crate) fn founder(dir: &Path, id: u8) -> Result<control::Options> {
 /// `pollux proxy`: runs until its agent, or SIGTERM, ends it.
 pub(crate) fn proxy(args: &args::Proxy) -> Result<()> {
     begin_kept(&args.detach);
-    if let Err(error) = node::boot::provide_descriptors(PROXY_CLIENTS_COUNT_MAX) {
+    if let Err(error) = node::basics::boot::provide_descriptors(PROXY_CLIENTS_COUNT_MAX) {
         tracing::warn!(%error, "the limit of open files stays as it is");
     }
     let conf = proxy::Conf::read(&args.dir)

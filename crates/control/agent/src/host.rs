@@ -31,31 +31,31 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use trust::{IdentityError, Name};
 
-use crate::access::Rules;
-use crate::certificates::{Certificates, Wishes};
-use crate::companions::Companions;
-use crate::courier::Assignment;
-use crate::cut::Cuts;
-use crate::decide::Patience;
-use crate::directory::{DirectoryLock, LockError, create_private, next_start};
-use crate::disk_claims::DiskClaims;
-use crate::drill::Drills;
-use crate::idle::Idleness;
-use crate::isolation::Root;
-use crate::keeper::{self, Handle, Host, Instruction};
-use crate::kept_writes::KeptWrites;
-use crate::listeners::{self, Listeners};
-use crate::machine::machine_id;
-use crate::orders::{self, ORDERS_FILE};
-use crate::ports::Ports;
+use crate::basics::directory::{DirectoryLock, LockError, create_private, next_start};
+use crate::basics::drill::Drills;
+use crate::basics::machine_id::machine_id;
+use crate::basics::ports::Ports;
+use crate::basics::task::{OwnTask, tell};
+use crate::control::idle::Idleness;
+use crate::control::orders::{self, ORDERS_FILE};
+use crate::control::reports::Questions;
+use crate::control::upgrade::Upgrader;
+use crate::control::{config_backup, rediscovery};
+use crate::links::access::Rules;
+use crate::network::cut::Cuts;
+use crate::network::listeners::{self, Listeners};
+use crate::network::vip::{self, Addresses, Brief};
+use crate::nodes::certificates::{Certificates, Wishes};
+use crate::nodes::client::Assignment;
+use crate::nodes::kept_writes::KeptWrites;
+use crate::nodes::supervisor::{self, Handle, Host, Instruction};
+use crate::processes::decide::Patience;
 use crate::proxies::Proxies;
-use crate::questions::Questions;
-use crate::running::{Observers, Running};
-use crate::task::{OwnTask, tell};
-use crate::transfers::Transfers;
-use crate::upgrade::Upgrader;
-use crate::vip::{self, Addresses, Brief};
-use crate::{backup, summons};
+use crate::resources::disk_claims::DiskClaims;
+use crate::resources::isolation::Root;
+use crate::resources::running::{Observers, Running};
+use crate::workers::companions::Companions;
+use crate::workers::transfers::Transfers;
 
 /// Least pause between two reports, so that a busy host does not flood the config server.
 const PACE: Duration = Duration::from_millis(10);
@@ -172,15 +172,15 @@ pub async fn run(options: Options, mut stop: watch::Receiver<Stop>) -> Result<()
         let wishes = agent.wishes.subscribe();
         OwnTask::spawn(certificates.keep(Arc::clone(&client), wishes))
     });
-    let ear = summons::open(&options.dir, options.listen, agent.host.ports.of_agent()).await;
+    let ear = rediscovery::open(&options.dir, options.listen, agent.host.ports.of_agent()).await;
     agent.place.port = ear.as_ref().and_then(|ear| Some(ear.local_addr().ok()?.port()));
     let secret = options.secret.clone();
-    let hearing = summons::listen(ear, Arc::clone(&client), options.cluster, secret);
+    let hearing = rediscovery::listen(ear, Arc::clone(&client), options.cluster, secret);
     let _hearing = OwnTask::spawn(hearing);
     // Where the cluster has an authority its keys are in the backup, and they stay with the config servers.
     let _copying = options.authorities.is_none().then(|| {
         let revision = agent.revision.subscribe();
-        OwnTask::spawn(backup::keep(Arc::clone(&client), options.dir.clone(), revision))
+        OwnTask::spawn(config_backup::keep(Arc::clone(&client), options.dir.clone(), revision))
     });
     agent.find_nodes().map_err(failed(&options.nodes_dir))?;
     agent.proxies.find().map_err(failed(&options.proxies_dir))?;
@@ -359,7 +359,7 @@ impl Keepers {
 
     fn keeper(&mut self, node: NodeId) {
         let host = Arc::clone(&self.host);
-        self.keepers.entry(node).or_insert_with(|| keeper::keep(node, host));
+        self.keepers.entry(node).or_insert_with(|| supervisor::keep(node, host));
     }
 
     /// Ends the keepers of nodes that are removed, once the config servers have heard of it and order nothing more.

@@ -1,92 +1,44 @@
 //! The data node: serves one shard.
 //!
 //! ```text
-//!  turn = accept -> read -> parse -> execute -> commit -> reply -> housekeep      (turn.rs)
+//!  turn = accept -> read -> parse -> execute -> commit -> reply -> housekeep      (executor/turn.rs)
 //!
-//!   net::Driver --input--> command::Args --> command::Handler --> keyspace::Keyspace --> binlog
-//!        ^                                        |                    (effects)
-//!        +------------- output <--- barrier <-----+
+//!   net::Driver --input--> command::Args --> Handler --> Keyspace --> binlog
+//!        ^                                      |        (effects)
+//!        +------------- output <--- barrier <---+
 //! ```
 //!
-//! `layers.txt` lists the layers of the crate; a module imports only from its own layer and lower ones. [`node`] shows the parts of
-//! a node.
+//! Each folder is a layer, and imports only from the layers before it in this list:
+//!
+//! | folder | holds |
+//! |---|---|
+//! | `basics` | settings, clocks, counters, sockets |
+//! | `data` | the keys and their log |
+//! | `context` | the environment of a command, scripts, defragmentation |
+//! | `clients` | connections, Pub/Sub, blocking, tracking |
+//! | `policies` | eviction, slots, shutdown |
+//! | `persistence` | checkpoints, and loading them |
+//! | `roles` | master and replica |
+//! | `transfers` | slot moves, regions, following Redis |
+//! | `server` | the node as a whole, INFO, the write gate |
+//! | `execution` | the commands |
+//! | `executor` | the loop |
+//! | `modes` | `pollux server` and `pollux node` |
 //!
 //! Invariants
-//! - One thread, the executor, owns keys, clients and everything else in a [`node::Node`].
+//! - One thread, the executor, owns keys, clients and everything else in a [`Node`](server::node::Node).
 //! - A command changes data only by `Keyspace::apply(Effect)`.
 //! - The executor never waits for a disk or a peer; only replies do.
 
-mod access;
-mod accounting;
-mod admit;
-pub mod alone;
-mod barrier;
-mod batch;
-pub mod blocking;
-pub mod boot;
-mod bus;
-pub mod client;
-mod client_list;
-mod clock;
-pub mod command;
-pub mod config;
-mod cuts;
-mod definitions;
-mod defrag;
-mod departure;
-mod disk;
-pub mod environment;
-mod eviction;
-mod execute;
-mod expiry;
-pub mod facts;
-pub mod frontend;
-pub mod handler;
-pub mod holds;
-mod housekeep;
-pub mod info;
-mod input;
-mod instance;
-pub mod interop;
-pub mod journal;
-pub mod keyspace;
-pub mod latency;
-pub mod limits;
-pub mod listeners;
-pub mod member;
-mod metrics;
-mod migrations;
-mod monitor;
-mod monitor_lines;
-mod moves;
-pub mod node;
-mod oom;
-mod pacer;
-mod parked_links;
-mod peekers;
-pub mod persist;
-pub mod process;
-mod proxy_calls;
-mod proxy_notes;
-pub mod pubsub;
-mod queued;
-mod refusals;
-mod regions;
-mod removals;
-pub mod replicate;
-pub mod script;
-mod scrub;
-mod searches;
-mod sharding;
-pub mod slowlog;
-pub mod stats;
-pub mod stop;
-pub mod stopper;
-mod surroundings;
-mod tls_reload;
-mod top_keys;
-pub mod tracking;
-pub mod turn;
-mod unserved;
-pub mod users;
-mod write_gate;
+pub mod basics;
+pub mod clients;
+pub mod context;
+pub mod data;
+pub mod execution;
+pub mod executor;
+pub mod modes;
+pub mod persistence;
+mod policies;
+pub mod roles;
+pub mod server;
+pub mod transfers;

@@ -4,7 +4,7 @@
 //! ```text
 //!   find("get") --> &CommandSpec { id, arity, flags, categories, keys, docs }
 //!                      |                                         |
-//!        kernel: handler table by id          keys(spec, args): positions of keys
+//!          node: handler table by id          keys(spec, args): positions of keys
 //!                                             channels(spec, count): positions of channels
 //! ```
 //!

@@ -21,7 +21,7 @@ use anyhow::{Context as _, Result, bail};
 use super::modules::Modules;
 
 /// The crates that have a `layers.txt`.
-const CRATES: &[&str] = &["node", "proxy", "planner", "control", "cli"];
+const CRATES: &[&str] = &["node", "proxy", "agent", "planner", "control", "cli"];
 
 /// The most modules in one layer. A larger layer would restrict imports too little.
 const LAYER_MODULES_MAX: usize = 24;
@@ -102,10 +102,16 @@ impl<'t> Table<'t> {
         let mut faults = self.import_faults(modules);
         let mut listed = BTreeSet::new();
         for (layer, names) in &self.layers {
-            if names.len() > LAYER_MODULES_MAX {
+            // A layer may be one folder of the same name. Then the modules in that folder count.
+            let is_inside =
+                |path: &&String| path.rsplit_once("::").is_some_and(|it| it.0 == *layer);
+            let count = match names.as_slice() {
+                [folder] if folder == layer => modules.0.keys().filter(is_inside).count(),
+                _ => names.len(),
+            };
+            if count > LAYER_MODULES_MAX {
                 faults.push(format!(
-                    "layers.txt: layer {layer} lists {} modules, at most {LAYER_MODULES_MAX}",
-                    names.len()
+                    "layers.txt: layer {layer} lists {count} modules, at most {LAYER_MODULES_MAX}"
                 ));
             }
             for name in names {

@@ -124,7 +124,7 @@ impl Check {
         match self {
             Check::Decisions => ("planner", &["--skip", "simulation"]),
             Check::Mastership => ("planner", &["simulation"]),
-            Check::Replication => ("node", &["replicate::simulation::"]),
+            Check::Replication => ("node", &["roles::simulation::"]),
             Check::Cuts => ("node", &["cuts::tests::no_effect_is_without_its_cause"]),
             Check::Images => ("node", &["synchronization::a_damaged_image"]),
             Check::Fences | Check::Moves => ("node", &["moves::"]),

@@ -8,13 +8,13 @@ pub(super) enum Check {
     Decisions,
     /// `planner::it simulation`: who may be master, and what that may cost.
     Mastership,
-    /// `node::replicate::simulation`: logs, links and images of three nodes.
+    /// `node::roles::simulation`: logs, links and images of three nodes.
     Replication,
-    /// `node::cuts`: cuts through the logs of all shards.
+    /// `node::data::cuts`: cuts through the logs of all shards.
     Cuts,
     /// `node::it synchronization`: what becomes of images that are cut off, between two processes.
     Images,
-    /// `node::moves`: where the stream of a move ends. Each side guards that alone, so each is tested alone.
+    /// `node::transfers::moves`: where the stream of a move ends. Each side guards that alone, so each is tested alone.
     Fences,
     /// `node::it moves`: slots that move between two masters.
     Moves,
@@ -218,14 +218,14 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Replication,
         what: "an order of an epoch that is over is obeyed",
-        file: "data/node/src/replicate/orders.rs",
+        file: "data/node/src/roles/orders.rs",
         right: "epoch < newest",
         wrong: "false",
     },
     Mistake {
         check: Check::Replication,
         what: "a new master writes on in the epoch of the one before",
-        file: "data/node/src/replicate/mod.rs",
+        file: "data/node/src/roles/mod.rs",
         right: "log.epoch() < self.epoch",
         wrong: "log.epoch() < Epoch(1)",
     },
@@ -239,14 +239,14 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Cuts,
         what: "a cut is drawn however late the answers are",
-        file: "data/node/src/cuts.rs",
+        file: "data/node/src/data/cuts.rs",
         right: "now.ms_since(since) >= DRAW_MS",
         wrong: "false",
     },
     Mistake {
         check: Check::Cuts,
         what: "a new master does not hold for the one that wrote the mark of a cut",
-        file: "data/node/src/cuts.rs",
+        file: "data/node/src/data/cuts.rs",
         right: "NewestCut { number, op: 0, known_at: Some(now) }",
         wrong: "NewestCut { number, op: 0, known_at: None }",
     },
@@ -302,28 +302,28 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Fences,
         what: "the stream of a move goes on after the fence",
-        file: "data/node/src/moves/give.rs",
+        file: "data/node/src/transfers/moves/give.rs",
         right: "fence.op == 0",
         wrong: "true",
     },
     Mistake {
         check: Check::Fences,
         what: "the taker of slots applies what comes after the fence",
-        file: "data/node/src/moves/take.rs",
+        file: "data/node/src/transfers/moves/take.rs",
         right: "self.is_after_fence(&record)",
         wrong: "false",
     },
     Mistake {
         check: Check::Moves,
         what: "the giver deletes its copy before the taker serves the slots",
-        file: "data/node/src/moves.rs",
+        file: "data/node/src/transfers/moves.rs",
         right: "Release::default()",
         wrong: "Release::at_once(keys)",
     },
     Mistake {
         check: Check::Moves,
         what: "a copy of slots counts although its digests differ",
-        file: "data/node/src/moves/comparison.rs",
+        file: "data/node/src/transfers/moves/comparison.rs",
         right: "found.is_empty()",
         wrong: "true",
     },

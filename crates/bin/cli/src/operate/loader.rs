@@ -20,8 +20,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api::{CreateInstance, Ending, Source, Status};
-use node::alone::import::{manifests, parts, whole_of};
-use node::config::Config;
+use node::basics::config::Config;
+use node::modes::standalone::import::{manifests, parts, whole_of};
 use protocol::parameters::capability_of;
 use remote::Info;
 use transfer::Gates;

@@ -9,7 +9,7 @@
 
 use std::path::{Path, PathBuf};
 
-use node::config::file::{self, Directive, Place};
+use node::basics::config::file::{self, Directive, Place};
 
 use crate::out::Trouble;
 use crate::secrets;

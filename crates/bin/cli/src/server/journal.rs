@@ -17,8 +17,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process;
 
-use node::config::{LogFormat, TimestampFormat};
-use node::journal;
+use node::basics::config::{LogFormat, TimestampFormat};
+use node::basics::logging;
 use serde_json::json;
 use tracing::field::{Field, Visit};
 use tracing::subscriber::Interest;
@@ -95,15 +95,15 @@ struct AsConfigured;
 
 impl<S> Filter<S> for AsConfigured {
     fn enabled(&self, event: &Metadata<'_>, _: &Context<'_, S>) -> bool {
-        *event.level() <= journal::level()
+        *event.level() <= logging::level()
     }
 
     fn callsite_enabled(&self, event: &'static Metadata<'static>) -> Interest {
-        if *event.level() <= journal::level() { Interest::always() } else { Interest::never() }
+        if *event.level() <= logging::level() { Interest::always() } else { Interest::never() }
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(journal::level())
+        Some(logging::level())
     }
 }
 
@@ -126,7 +126,7 @@ where
             Level::DEBUG => ('-', "verbose"),
             Level::TRACE => ('.', "debug"),
         };
-        let ((format, timestamps), ms) = (journal::format(), base::clock::unix_ms().0);
+        let ((format, timestamps), ms) = (logging::format(), base::clock::unix_ms().0);
         let time = match timestamps {
             TimestampFormat::Legacy => out::day_and_time(ms),
             TimestampFormat::Iso8601 => {
@@ -136,7 +136,7 @@ where
         };
         let mut text = Text::default();
         event.record(&mut text);
-        let (pid, letter, message) = (process::id(), journal::role(), text.message + &text.fields);
+        let (pid, letter, message) = (process::id(), logging::role(), text.message + &text.fields);
         let role = if letter == 'S' { "replica" } else { "primary" };
         match format {
             LogFormat::Legacy => writeln!(to, "{pid}:{letter} {time} {mark} {message}"),

@@ -2,7 +2,7 @@
 //! configuration file, log and signals.
 //!
 //! ```text
-//!   arguments --command_line--> Config --> background? --> journal --> node::alone::Alone --> Ready to accept connections
+//!   arguments --command_line--> Config --> background? --> journal --> node::modes::standalone::Alone --> Ready to accept connections
 //! ```
 
 mod command_line;
@@ -17,11 +17,11 @@ use std::{process, thread};
 use anyhow::{Context as _, Result};
 use command_line::{CommandLine, Instead};
 use journal::Sink;
-use node::alone::{Alone, AloneError, Stage};
-use node::boot::ListenError;
-use node::config::file::{self, Directive, Place, ReadError};
-use node::config::{Config, DirectiveError};
-use node::stopper::Stopper;
+use node::basics::boot::ListenError;
+use node::basics::config::file::{self, Directive, Place, ReadError};
+use node::basics::config::{Config, DirectiveError};
+use node::basics::stopper::Stopper;
+use node::modes::standalone::{Alone, AloneError, Stage};
 pub(crate) use owner::OWNER_VARIABLE;
 use service::{PidFile, Supervisor};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -88,7 +88,7 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
     let config = configure(words)?;
     let dir = Path::new(config.get("dir").filter(|dir| !dir.is_empty()).unwrap_or("."));
     // The working directory is often the home of a user, and no directory of a service.
-    let log = dir.join(node::alone::LOG_DIRECTORY);
+    let log = dir.join(node::modes::standalone::LOG_DIRECTORY);
     ownership::enter(if dir.is_absolute() && !log.exists() { dir } else { &log })?;
     // A change of the user would cancel the request.
     owner::end_with_owner().context("the end of another process cannot be waited for")?;
@@ -109,7 +109,7 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
 
 fn serve(config: Config, sink: &Sink, supervisor: Supervisor, in_background: bool) -> Result<()> {
     let pid_file = config.get("pidfile").unwrap_or_default().to_owned();
-    node::journal::configure(config.settings());
+    node::basics::logging::configure(config.settings());
     journal::start(sink.clone());
     greet(&config);
     let shown = logo(&config, sink);

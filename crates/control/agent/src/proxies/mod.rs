@@ -7,8 +7,8 @@
 //! Invariant
 //! - A proxy that the orders do not name hands its clients over or lets them finish. Then it ends, and its directory is removed.
 
-mod keeper;
 mod protocol;
+pub(crate) mod supervisor;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -18,16 +18,16 @@ use std::{fs, io};
 use api::{HostOrders, ProcessState, ProxyOrder, ProxyReport};
 use base::routes::Routes;
 use base::{ProxyId, Tick};
-use keeper::Instruction;
-pub(crate) use keeper::Known;
+use supervisor::Instruction;
+pub(crate) use supervisor::Known;
 use tokio::sync::watch;
 
-use crate::access::Rules;
-use crate::directory::create_private;
-use crate::drill::Loss;
-use crate::keeper::{Handle, Host};
-use crate::life::REMOVED;
-use crate::task::tell;
+use crate::basics::directory::create_private;
+use crate::basics::drill::Loss;
+use crate::basics::task::tell;
+use crate::links::access::Rules;
+use crate::nodes::supervisor::{Handle, Host};
+use crate::processes::lifecycle::REMOVED;
 
 #[derive(Debug)]
 pub(crate) struct Proxies {
@@ -89,7 +89,7 @@ impl Proxies {
 
     fn keep(&mut self, proxy: ProxyId) -> &mut Kept {
         self.kept.entry(proxy).or_insert_with(|| Kept {
-            handle: keeper::keep(proxy, Arc::clone(&self.host)),
+            handle: supervisor::keep(proxy, Arc::clone(&self.host)),
             instance: String::new(),
             is_routed: false,
         })

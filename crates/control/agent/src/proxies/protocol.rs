@@ -11,11 +11,11 @@ use base::{ProxyId, Tick};
 use protocol::Verb;
 use tokio::sync::watch;
 
-use crate::conversation::{IDLE_DELAY, LOOK, LOOK_OVERDUE, News, Protocol, within_patience};
-use crate::link::{ExpectedProxy, Link, LinkError};
-use crate::metrics::Asker;
-use crate::obey::{in_words, lacks};
-use crate::task::every;
+use crate::basics::task::every;
+use crate::links::conversation::{IDLE_DELAY, LOOK, LOOK_OVERDUE, News, Protocol, within_patience};
+use crate::links::link::{ExpectedProxy, Link, LinkError};
+use crate::links::obey::{in_words, lacks};
+use crate::resources::metrics::Asker;
 
 /// How a proxy is asked to end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -13,7 +13,7 @@
 //! | I links | a master of Redis that says anything | [`crate::hostile_bytes`]: `record`, `effect`, `handshake` |
 //! | J lifetimes | what a client is doing x what happens to it | [`crate::counted`] |
 //!
-//! K (tools), L (from the data to the host) and M (defaults) are about files and settings: [`crate::save`], `node::config`.
+//! K (tools), L (from the data to the host) and M (defaults) are about files and settings: [`crate::save`], `node::basics::config`.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;

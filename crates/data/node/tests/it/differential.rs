@@ -1,6 +1,6 @@
 //! The executor in this process against a redis-server: see `testkit::differential`.
 
-use node::command::table;
+use node::execution::command::table;
 use testkit::differential::{Duel, EXEMPT, RedisServer, Report, Script, commands};
 
 use crate::liar::{Liar, Tamper};

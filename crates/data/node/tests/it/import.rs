@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use node::alone::Alone;
-use node::config::Config;
-use node::config::file::Directive;
+use node::basics::config::Config;
+use node::basics::config::file::Directive;
+use node::modes::standalone::Alone;
 
 use crate::interop::ask;
 use crate::save::{hear, with_node, with_node_of};

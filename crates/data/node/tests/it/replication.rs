@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use api::{NodePhase, NodeRole};
 use base::{Epoch, OpId, UnixMs};
-use node::member::MemberError;
+use node::modes::member::MemberError;
 use protocol::handshake::Peer;
 use testkit::certificates::Authority;
 use testkit::client::Client;

@@ -3,9 +3,9 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use node::alone::{Alone, Stage};
-use node::config::Config;
-use node::config::file::Directive;
+use node::basics::config::Config;
+use node::basics::config::file::Directive;
+use node::modes::standalone::{Alone, Stage};
 use testkit::client::Client;
 use testkit::wait::{eventually, until};
 

@@ -6,11 +6,11 @@ use std::thread::JoinHandle;
 
 use acl::Acl;
 use net::{Driver, TcpOptions, Wake};
-use node::config::file::Directive;
-use node::keyspace::Keyspace;
-use node::limits::Limits;
-use node::node::Node;
-use node::turn::Executor;
+use node::basics::config::file::Directive;
+use node::basics::limits::Limits;
+use node::data::keyspace::Keyspace;
+use node::executor::turn::Executor;
+use node::server::node::Node;
 use store::{DATABASES_DEFAULT, Graveyard, Rng, Store};
 use testkit::client::Client;
 

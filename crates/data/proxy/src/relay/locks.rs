@@ -1,4 +1,4 @@
-//! Takes the clients that wait for a slow lock off a shared link. `node::execute::locks` shows the dialogue.
+//! Takes the clients that wait for a slow lock off a shared link. `node::execution::execute::locks` shows the dialogue.
 //!
 //! Invariants
 //! - The node has run no request in the queue. Of the first request, the node may have answered reads, or MULTI and its commands.

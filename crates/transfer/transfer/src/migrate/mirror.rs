@@ -1,7 +1,7 @@
 //! The replay of an import: passes every command on unchanged, as a master does for its replica.
 //!
 //! This needs one master on each side, and an instance that expires and evicts nothing by itself. In return no key is ever in
-//! doubt, so the copy needs no right to read the source. `node::interop::import` is the other end of the connection.
+//! doubt, so the copy needs no right to read the source. `node::transfers::interop::import` is the other end of the connection.
 //!
 //! Invariant: a batch has only whole transactions, and ends with its position.
 

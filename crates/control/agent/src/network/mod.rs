@@ -1,0 +1,6 @@
+//! The host's network: virtual IP addresses, ports of other programs, and the cuts of drills.
+
+pub(crate) mod cut;
+pub(crate) mod listeners;
+pub(crate) mod netlink;
+pub(crate) mod vip;

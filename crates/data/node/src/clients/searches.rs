@@ -1,0 +1,156 @@
+//! The search indexes of a node, and the commands of search that are parked.
+//!
+//! ```text
+//!   Begin --index is current--> Selecting --> Reading --> Answering --> Answered
+//!   slices for the index        in a thread   in slices   in a thread
+//!                                   '-------> Deleting, in slices (FT.DROPINDEX with DD)
+//! ```
+//!
+//! A short command passes all stages at once, in the executor. So does a command that cannot be parked.
+//!
+//! Invariant: without an index, a turn pays one comparison.
+
+mod threads;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base::Awake;
+use net::Token;
+use search::{Cursors, Indexes, Key, Reader, Rows};
+use store::Graveyard;
+use store::indexes::QueryMemory;
+pub(crate) use threads::Task;
+use threads::Threads;
+use wire::resp::reply::ErrorReply;
+
+use crate::basics::clock::awake_clock;
+use crate::basics::pacer::{Others, Pacer};
+use crate::clients::client::ClientId;
+use crate::context::environment::Environment;
+use crate::data::keyspace::Keyspace;
+
+/// The longest time that the executor spends on one slice for a waiting client.
+pub(crate) const SLICE: Duration = Duration::from_millis(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct Searches {
+    pub(crate) indexes: Indexes,
+    pub(crate) cursors: Cursors,
+    pacer: Pacer,
+    /// The time until the next slice of the indexes. `None`: the indexes have no work.
+    rest: Option<Duration>,
+    pub(crate) waits: BTreeMap<Token, Wait>,
+    /// The wait of the command that runs again at this moment.
+    pub(crate) resumed: Option<Wait>,
+    /// The checksum of the key groups that a query has last seen while no transaction could change them.
+    pub(crate) settled_grouping: u64,
+    pub(crate) threads: Threads,
+}
+
+/// The state of a command of search.
+#[derive(Debug)]
+pub(crate) struct Wait {
+    pub(crate) client: ClientId,
+    pub(crate) until: Awake,
+    /// Parked commands take turns in the order of this time.
+    pub(crate) parked_at: Awake,
+    /// The serial of the index.
+    pub(crate) index: u64,
+    /// The query has begun again, because a large hit has changed.
+    pub(crate) is_repeated: bool,
+    pub(crate) stage: Stage,
+    pub(crate) graveyard: Graveyard,
+    pub(crate) memory: QueryMemory,
+}
+
+#[derive(Debug, Default)]
+pub(crate) enum Stage {
+    #[default]
+    Begin,
+    /// The index is frozen meanwhile.
+    Selecting(Task<Result<Stage, ErrorReply>>),
+    Reading(Box<Reader>),
+    Deleting(Vec<Key>),
+    Answering(Task<Result<Stage, ErrorReply>>),
+    /// The reply, or else the rows for a cursor.
+    Answered(Vec<u8>, Option<Rows>),
+}
+
+impl Wait {
+    /// Gives up the work so far, and frees its memory in the background.
+    pub(crate) fn restart(&mut self) {
+        match &self.stage {
+            Stage::Begin => return,
+            Stage::Selecting(task) | Stage::Answering(task) => task.cancel(),
+            _ => {}
+        }
+        self.graveyard.discard(std::mem::take(&mut self.stage), usize::MAX);
+    }
+
+    fn is_selecting(&self) -> bool {
+        matches!(self.stage, Stage::Selecting(_))
+    }
+}
+
+impl Drop for Wait {
+    fn drop(&mut self) {
+        self.restart();
+    }
+}
+
+impl Searches {
+    #[inline]
+    pub(crate) fn is_unused(&self, keys: &Keyspace) -> bool {
+        self.indexes.is_unused(keys.store()) && self.waits.is_empty()
+    }
+
+    /// How long the executor may wait.
+    #[inline]
+    pub(crate) fn patience(&self) -> Duration {
+        self.rest.unwrap_or(Duration::MAX)
+    }
+
+    /// Lets all indexes thaw, for a command that cannot be parked. The cancelled queries begin again.
+    pub(crate) fn cancel_selections(&mut self) {
+        self.waits.values_mut().filter(|wait| wait.is_selecting()).for_each(Wait::restart);
+    }
+
+    /// The clients whose commands can go on, in the order of their turns.
+    pub(crate) fn ready(&self, env: &Environment, now: Awake) -> Vec<Token> {
+        let selecting = self.waits.values().filter(|wait| wait.is_selecting());
+        let frozen = Vec::from_iter(selecting.map(|wait| wait.index));
+        let can_go_on = |wait: &Wait| match &wait.stage {
+            // The deletion has no timeout.
+            Stage::Deleting(_) => !env.holds.hold_writes(),
+            _ if now >= wait.until => true,
+            Stage::Begin => !frozen.contains(&wait.index),
+            Stage::Selecting(task) | Stage::Answering(task) => task.is_done(),
+            Stage::Reading(_) | Stage::Answered(..) => true,
+        };
+        let mut ready = Vec::from_iter(self.waits.iter().filter(|(_, wait)| can_go_on(wait)));
+        ready.sort_by_key(|(_, wait)| wait.parked_at);
+        ready.into_iter().map(|(token, _)| *token).collect()
+    }
+
+    /// Gives the indexes their share of a turn.
+    pub(crate) fn step(&mut self, env: &Environment, keys: &mut Keyspace) {
+        self.cursors.expire(keys.now());
+        let begin = awake_clock();
+        let has_work =
+            |own: &Searches, keys: &Keyspace| !env.is_loading && own.indexes.has_work(keys.store());
+        self.rest = None;
+        if has_work(self, keys) {
+            self.rest = self.pacer.rest(begin, Others::of(&env.counters, keys.followed_op()));
+            if self.rest.is_none() {
+                let until = self.pacer.slice_end(begin);
+                self.indexes.work(&mut keys.for_indexes(), &|| awake_clock() >= until);
+                self.pacer.walked(begin, awake_clock());
+                self.rest = has_work(self, keys).then_some(Duration::ZERO);
+            }
+        }
+        if !self.waits.is_empty() && !self.ready(env, begin).is_empty() {
+            self.rest = Some(Duration::ZERO);
+        }
+    }
+}
