@@ -73,29 +73,73 @@ enum Tagged {
     Typed(Typed),
 }
 
-/// A collection that can lie in its entry.
-pub(crate) trait Collection {
+/// A type that an entry holds.
+///
+/// # Safety
+/// No other type has the same `FORM`, and [`HELD`] has the layout of this type for it.
+pub(crate) unsafe trait Held {
     const FORM: u8;
+}
 
+/// A collection that can lie in its entry.
+pub(crate) trait Collection: Held {
     fn storage(&mut self) -> Option<&mut ThinBytes>;
 }
 
-macro_rules! collection {
-    ($type:ident, $form:ident) => {
-        impl Collection for $type {
+macro_rules! held {
+    ($($form:ident: $type:ty,)*) => {
+        // SAFETY: the list has each form once, and `HELD` is made of the same list.
+        $(unsafe impl Held for $type {
             const FORM: u8 = form::$form;
+        })*
 
+        /// By form: where the held value ends in an entry without an expiry, and its alignment.
+        const HELD: [(usize, usize); 8] = {
+            let mut all = [(0, 0); 8];
+            $(
+                assert!(all[form::$form as usize].0 == 0, "a form has one type");
+                all[form::$form as usize] = (held_offset::<$type>() + size_of::<$type>(), align_of::<$type>());
+            )*
+            all
+        };
+    };
+}
+
+held! {
+    INLINE: (),
+    INT: Int,
+    LARGE: Box<Buffer>,
+    LIST: List,
+    HASH: Hash,
+    SET: Set,
+    ZSET: Zset,
+    TAGGED: Tagged,
+}
+
+macro_rules! collections {
+    ($($type:ident),*) => {
+        $(impl Collection for $type {
             #[inline]
             fn storage(&mut self) -> Option<&mut ThinBytes> {
                 $type::storage(self)
             }
-        }
+        })*
     };
 }
 
-collection!(Hash, HASH);
-collection!(Set, SET);
-collection!(Zset, ZSET);
+collections!(Hash, Set, Zset);
+
+/// Ends the process if a panic drops it. A collection that has left its entry may point into that entry, so no code may run on.
+struct AbortOnPanic;
+
+impl Drop for AbortOnPanic {
+    #[inline]
+    fn drop(&mut self) {
+        if cfg!(panic = "unwind") && std::thread::panicking() {
+            std::process::abort();
+        }
+    }
+}
 
 /// A held integer, without alignment.
 type Int = [u8; 8];
@@ -105,23 +149,6 @@ const fn held_offset<T>() -> usize {
     assert!(align_of::<T>() <= EXPIRY_BYTES);
     HEAD_BYTES.next_multiple_of(align_of::<T>())
 }
-
-/// By form: where the held value ends in an entry without an expiry, and its alignment.
-const HELD: [(usize, usize); 8] = {
-    const fn of<T>() -> (usize, usize) {
-        (held_offset::<T>() + size_of::<T>(), align_of::<T>())
-    }
-    [
-        of::<()>(),
-        of::<Int>(),
-        of::<Box<Buffer>>(),
-        of::<List>(),
-        of::<Hash>(),
-        of::<Set>(),
-        of::<Zset>(),
-        of::<Tagged>(),
-    ]
-};
 
 /// Key, value, expiry and clock behind a pointer of 6 bytes.
 pub struct Entry {
@@ -136,22 +163,20 @@ impl Entry {
         let flags = if expiry.is_some() { HAS_EXPIRY } else { 0 };
         let entry = match body {
             Body::Inline(bytes) => {
-                let entry = Entry::build(flags | form::INLINE, key, (), bytes.len());
+                let entry = Entry::build(flags, key, (), bytes.len());
                 let (from, to) = (NonNull::from(bytes).cast(), entry.at(entry.inline_offset()));
                 // SAFETY: `build` has left this many bytes after the key.
                 unsafe { to.copy_from_nonoverlapping(from, bytes.len()) };
                 entry
             }
-            Body::Int(number) => Entry::build(flags | form::INT, key, number.to_ne_bytes(), 0),
-            Body::Large(bytes) => Entry::build(flags | form::LARGE, key, bytes, 0),
-            Body::List(list) => Entry::build(flags | form::LIST, key, list, 0),
+            Body::Int(number) => Entry::build(flags, key, number.to_ne_bytes(), 0),
+            Body::Large(bytes) => Entry::build(flags, key, bytes, 0),
+            Body::List(list) => Entry::build(flags, key, list, 0),
             Body::Hash(hash) => Entry::build_collection(flags, key, hash),
             Body::Set(set) => Entry::build_collection(flags, key, set),
             Body::Zset(zset) => Entry::build_collection(flags, key, zset),
-            Body::Stream(stream) => {
-                Entry::build(flags | form::TAGGED, key, Tagged::Stream(stream), 0)
-            }
-            Body::Typed(typed) => Entry::build(flags | form::TAGGED, key, Tagged::Typed(typed), 0),
+            Body::Stream(stream) => Entry::build(flags, key, Tagged::Stream(stream), 0),
+            Body::Typed(typed) => Entry::build(flags, key, Tagged::Typed(typed), 0),
         };
         entry.with_expiry(expiry)
     }
@@ -166,9 +191,10 @@ impl Entry {
         self
     }
 
-    /// Writes all but the expiry and the inline bytes, which the caller must write at once. `T` is the type of the form.
+    /// Writes all but the expiry and the inline bytes, which the caller must write at once.
     #[inline]
-    fn build<T>(flags: u8, key: &[u8], held: T, inline: usize) -> Entry {
+    fn build<T: Held>(flags: u8, key: &[u8], held: T, inline: usize) -> Entry {
+        let flags = flags & !FORM | T::FORM;
         assert!(inline <= INLINE_BYTES_MAX, "a longer value is not inline");
         let key_length = u32::try_from(key.len()).expect("a key is shorter than 4 GiB");
         let (flags, lengths) = match (u8::try_from(key_length), u8::try_from(inline)) {
@@ -199,7 +225,7 @@ impl Entry {
         let padding = room_padding(key_offset(flags) + key.len());
         let mut entry = Entry::build(flags, key, collection, padding + length);
         let (room, _) = entry.room();
-        let bytes = entry.held_mut(T::FORM).and_then(T::storage).expect("the form is compact");
+        let bytes = entry.held_mut::<T>().and_then(T::storage).expect("the form is compact");
         // SAFETY: the room has that length. The entry drops or moves the bytes before it is freed.
         unsafe { bytes.move_to(room) };
         entry
@@ -323,8 +349,7 @@ impl Entry {
                 self.inline_mut().copy_from_slice(bytes);
             }
             Body::Int(number) if stays && self.form() == form::INT => {
-                *self.held_mut::<Int>(form::INT).expect("the form was checked") =
-                    number.to_ne_bytes();
+                *self.held_mut::<Int>().expect("the form was checked") = number.to_ne_bytes();
             }
             body => {
                 let old = self.take_boxed();
@@ -357,18 +382,18 @@ impl Entry {
         self.at(held_offset::<T>() + expiry_bytes(self.head().flags)).cast()
     }
 
-    /// The held value, whose type must be that of the form.
+    /// The held value. Panics if it has another type.
     #[inline]
-    fn held<T>(&self, form: u8) -> &T {
-        assert_eq!(self.head().flags & (FORM | TAKEN), form, "the form tells the type");
-        // SAFETY: `new` wrote a T there by the form, and it was not moved out; it is borrowed as long as `self`.
+    fn held<T: Held>(&self) -> &T {
+        assert_eq!(self.head().flags & (FORM | TAKEN), T::FORM, "the form tells the type");
+        // SAFETY: `build` wrote a T there, as only a T has this form, and it was not moved out; it is borrowed as long as `self`.
         unsafe { self.held_address::<T>().as_ref() }
     }
 
     #[inline]
-    fn held_mut<T>(&mut self, form: u8) -> Option<&mut T> {
+    fn held_mut<T: Held>(&mut self) -> Option<&mut T> {
         // SAFETY: as in `held`, borrowed uniquely.
-        (self.head().flags & (FORM | TAKEN) == form)
+        (self.head().flags & (FORM | TAKEN) == T::FORM)
             .then(|| unsafe { self.held_address::<T>().as_mut() })
     }
 
@@ -392,16 +417,16 @@ impl Entry {
             form::INLINE => {
                 Value::String(StringRef::Bytes { bytes: self.inline(), is_edited: false })
             }
-            form::INT => Value::String(StringRef::Int(i64::from_ne_bytes(*self.held(form::INT)))),
+            form::INT => Value::String(StringRef::Int(i64::from_ne_bytes(*self.held::<Int>()))),
             form::LARGE => {
-                let bytes = self.held::<Box<Buffer>>(form::LARGE);
+                let bytes = self.held::<Box<Buffer>>();
                 Value::String(StringRef::Bytes { bytes, is_edited: true })
             }
-            form::LIST => Value::List(self.held(form::LIST)),
-            form::HASH => Value::Hash(self.held(form::HASH)),
-            form::SET => Value::Set(self.held(form::SET)),
-            form::ZSET => Value::Zset(self.held(form::ZSET)),
-            form::TAGGED => match self.held(form::TAGGED) {
+            form::LIST => Value::List(self.held()),
+            form::HASH => Value::Hash(self.held()),
+            form::SET => Value::Set(self.held()),
+            form::ZSET => Value::Zset(self.held()),
+            form::TAGGED => match self.held() {
                 Tagged::Stream(stream) => Value::Stream(stream),
                 Tagged::Typed(typed) => Value::Typed(typed),
             },
@@ -428,7 +453,7 @@ impl Entry {
     /// The buffer of a long string, for a reply that shares it.
     #[inline]
     pub fn shared_string(&self) -> Option<&Shared> {
-        (self.form() == form::LARGE).then(|| self.held::<Box<Buffer>>(form::LARGE))?.as_shared()
+        (self.form() == form::LARGE).then(|| self.held::<Box<Buffer>>())?.as_shared()
     }
 
     /// The growable bytes of a string; a string of another form is changed into this one first.
@@ -439,18 +464,19 @@ impl Entry {
             let text = string.text(&mut itoa::Buffer::new()).to_vec();
             self.assign(Body::Large(Box::new(text.into())), self.expiry());
         }
-        self.held_mut::<Box<Buffer>>(form::LARGE).map(|buffer| buffer.make_mut())
+        self.held_mut::<Box<Buffer>>().map(|buffer| buffer.make_mut())
     }
 
     pub(crate) fn list_mut(&mut self) -> Option<&mut List> {
-        self.held_mut(form::LIST)
+        self.held_mut()
     }
 
-    /// Changes the collection, which must be a `T`. The entry may move.
+    /// Changes the collection, which must be a `T`. The entry may move. If `change` keeps the collection, the process ends.
     #[inline]
     pub(crate) fn edit<T: Collection, R>(&mut self, change: impl FnOnce(&mut T) -> R) -> R {
         let room = self.has_room().then(|| self.room());
-        let collection = self.held_mut(T::FORM).expect("the caller has checked the kind");
+        let collection = self.held_mut().expect("the caller has checked the kind");
+        let _guard = AbortOnPanic;
         let result = change(collection);
         let Some((room, length)) = room else { return result };
         let bytes = collection.storage();
@@ -475,7 +501,7 @@ impl Entry {
     /// whose length goes up and down would pay for a copy of its entry with every write.
     fn replace_room<T: Collection>(&mut self, has_grown: bool) {
         let (flags, expiry) = (self.head().flags & (FORM | HAS_EXPIRY), self.expiry());
-        let held = self.held_mut::<T>(T::FORM).expect("the caller has checked the kind");
+        let held = self.held_mut::<T>().expect("the caller has checked the kind");
         // SAFETY: the flag says from now on that the value is gone.
         let collection = unsafe { std::ptr::read(held) };
         self.head_mut().flags |= TAKEN;
@@ -487,11 +513,11 @@ impl Entry {
     }
 
     pub(crate) fn stream_mut(&mut self) -> Option<&mut Stream> {
-        if let Tagged::Stream(stream) = self.held_mut(form::TAGGED)? { Some(stream) } else { None }
+        if let Tagged::Stream(stream) = self.held_mut()? { Some(stream) } else { None }
     }
 
     pub(crate) fn typed_mut(&mut self) -> Option<&mut Typed> {
-        if let Tagged::Typed(typed) = self.held_mut(form::TAGGED)? { Some(typed) } else { None }
+        if let Tagged::Typed(typed) = self.held_mut()? { Some(typed) } else { None }
     }
 
     /// Moves the held value out; what stays may only be replaced or dropped. The value may still use the room.
@@ -566,7 +592,7 @@ impl Entry {
         if cursor == 0 && mover.wants_place(self.head(), self.size()) {
             self.rebuild(self.expiry());
         }
-        if let Some(buffer) = self.held_mut::<Box<Buffer>>(form::LARGE) {
+        if let Some(buffer) = self.held_mut::<Box<Buffer>>() {
             mover.boxed(buffer);
             if let Buffer::Owned(bytes) = &mut **buffer {
                 mover.vec(bytes);
@@ -639,7 +665,7 @@ impl Entry {
             Value::String(StringRef::Int(_)) => 0,
             Value::String(StringRef::Bytes { is_edited: false, .. }) => 0,
             Value::String(StringRef::Bytes { .. }) => {
-                let buffer = self.held::<Box<Buffer>>(form::LARGE);
+                let buffer = self.held::<Box<Buffer>>();
                 size_of::<Buffer>() + buffer.as_shared().map_or(buffer.capacity(), |it| it.len())
             }
             Value::List(list) => list.memory_bytes(samples),
