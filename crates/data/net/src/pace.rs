@@ -16,8 +16,6 @@ use std::time::{Duration, Instant};
 const BURST: Duration = Duration::from_millis(100);
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
-const NS_PER_SECOND: u128 = 1_000_000_000;
-
 /// Several drivers may share one.
 #[derive(Debug)]
 pub struct Pace {
@@ -54,8 +52,7 @@ impl Pace {
 
     /// Others may spend at the same time. Then a few bytes may be counted twice or not at all, which does no harm.
     fn spend_at(&self, now: Duration, bytes: usize) {
-        let cost = bytes as u128 * NS_PER_SECOND / u128::from(self.bytes_per_second.get());
-        let cost = cost.min(DELAY_MAX.as_nanos()) as u64;
+        let cost = ns(base::rate::cost(bytes, self.bytes_per_second.get()).min(DELAY_MAX));
         self.until_ns.fetch_max(ns(now.saturating_sub(BURST)), Ordering::Relaxed);
         self.until_ns.fetch_add(cost, Ordering::Relaxed);
         self.until_ns.fetch_min(ns(now + DELAY_MAX), Ordering::Relaxed);

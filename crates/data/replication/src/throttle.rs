@@ -7,6 +7,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::NodeId;
+use base::rate::Debt;
 
 /// Bytes of a snapshot that are sent at once without a limit.
 const CHUNK_BYTES_MAX: u64 = 256 << 10;
@@ -25,8 +26,7 @@ pub struct Throttle {
 struct State {
     /// 0: no limit.
     bytes_per_second: u64,
-    /// When the rate allows the next chunk.
-    paid_at: Option<Instant>,
+    debt: Debt,
 }
 
 impl Throttle {
@@ -38,7 +38,7 @@ impl Throttle {
     pub(crate) fn set_rate(&self, bytes_per_second: u64) {
         let mut state = self.lock();
         if state.bytes_per_second != bytes_per_second {
-            *state = State { bytes_per_second, paid_at: None };
+            *state = State { bytes_per_second, debt: Debt::NONE };
             drop(state);
             self.rate_changed.notify_all();
         }
@@ -59,17 +59,15 @@ impl Throttle {
         let mut state = self.lock();
         loop {
             let now = Instant::now();
-            let rate = state.bytes_per_second;
-            let paid_at = state.paid_at.unwrap_or(now).max(now);
-            if rate == 0 || paid_at <= now {
-                let cost = Duration::try_from_secs_f64(bytes as f64 / rate as f64);
-                state.paid_at = cost.ok().filter(|_| rate > 0).map(|cost| paid_at + cost);
+            let delay = state.debt.delay(now);
+            if delay.is_zero() {
+                state.debt = state.debt.with(bytes, state.bytes_per_second, now);
                 return true;
             }
             if now >= deadline {
                 return false;
             }
-            let pause = paid_at.min(deadline) - now;
+            let pause = delay.min(deadline - now);
             state = match self.rate_changed.wait_timeout(state, pause) {
                 Ok((state, _)) => state,
                 Err(poisoned) => poisoned.into_inner().0,

@@ -28,6 +28,7 @@ pub mod patterns;
 pub mod percent;
 pub mod prometheus;
 pub mod random;
+pub mod rate;
 mod redis_version;
 pub mod routes;
 mod schema;

@@ -2,10 +2,11 @@
 
 use std::sync::{Mutex, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// When what was let through so far has had its time; `None`: nothing was yet.
-static FREE_AT: Mutex<Option<Instant>> = Mutex::new(None);
+use base::rate::Debt;
+
+static DEBT: Mutex<Debt> = Mutex::new(Debt::NONE);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
@@ -23,21 +24,18 @@ impl Pace {
         if self.bytes_per_second == 0 {
             return;
         }
-        let cost_ns = bytes as u128 * 1_000_000_000 / u128::from(self.bytes_per_second);
-        let cost = Duration::from_nanos(u64::try_from(cost_ns).unwrap_or(u64::MAX));
-        let now = Instant::now();
-        let begin = {
-            let mut free_at = FREE_AT.lock().unwrap_or_else(PoisonError::into_inner);
-            let begin = free_at.map_or(now, |free_at| free_at.max(now));
-            *free_at = Some(begin + cost);
-            begin
-        };
-        thread::sleep(begin.saturating_duration_since(now));
+        let (now, mut debt) = (Instant::now(), DEBT.lock().unwrap_or_else(PoisonError::into_inner));
+        let delay = debt.delay(now);
+        *debt = debt.with(bytes, self.bytes_per_second, now);
+        drop(debt);
+        thread::sleep(delay);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
