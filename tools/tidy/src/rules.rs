@@ -33,6 +33,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("cache", &["base"]),
     ("trust", &["base"]),
     ("protocol", &["base", "wire"]),
+    ("dial", &["base", "wire", "protocol", "trust"]),
     ("remote", &["base", "protocol", "net", "wire"]),
     ("replication", &["base", "protocol", "net", "wire", "binlog", "mastership", "trust"]),
     (
@@ -81,10 +82,10 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("console", &[]),
     ("programs", &["base", "api"]),
     ("perimeter", &["trust"]),
-    ("gateway", &["base", "protocol", "wire", "trust", "perimeter"]),
+    ("gateway", &["base", "dial", "protocol", "wire", "trust", "perimeter"]),
     ("alarms", &["base", "api", "planner", "trust", "perimeter"]),
     ("auth", &["base", "api", "planner", "perimeter"]),
-    ("browser", &["base", "protocol", "wire", "catalog", "api", "planner", "trust"]),
+    ("browser", &["base", "dial", "protocol", "wire", "catalog", "api", "planner", "trust"]),
     ("discovery", &["base", "wire", "api", "planner", "perimeter"]),
     (
         "control",
@@ -108,7 +109,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "gateway",
         ],
     ),
-    ("agent", &["base", "machine", "protocol", "api", "programs", "wire", "trust"]),
+    ("agent", &["base", "dial", "machine", "protocol", "api", "programs", "wire", "trust"]),
     (
         "transfer",
         &[

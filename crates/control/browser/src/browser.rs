@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use api::ApiError;
 use base::{ClusterId, Tick};
+use dial::Identity;
 use planner::observed::Observed;
 use planner::state::State;
+use protocol::handshake::Peer;
 use trust::Credentials;
 
-use crate::link::Identity;
 use crate::pace::Pace;
 use crate::pool::Pool;
 use crate::server::ConfigServer;
@@ -38,8 +39,12 @@ impl Browser {
         secret: &str,
         credentials: Option<Arc<Credentials>>,
     ) -> Arc<Browser> {
-        let pool =
-            Pool::new(Identity { cluster, server: server_id, secret: secret.into(), credentials });
+        let pool = Pool::new(Identity {
+            cluster,
+            from: Peer::Config(server_id),
+            secret: secret.into(),
+            credentials,
+        });
         let (paces, totals) = (Mutex::default(), Mutex::default());
         Arc::new(Browser { server, pool, paces, totals })
     }

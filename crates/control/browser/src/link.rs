@@ -8,22 +8,15 @@
 //!
 //! Both sides are identified: the node checks the secret, and its reply must name the expected node.
 
-use std::sync::Arc;
+use std::io;
 use std::time::Duration;
-use std::{fmt, io};
 
-use base::ClusterId;
+use dial::{DialError, Identity, Stream};
 use futures_util::FutureExt as _;
 use protocol::Verb;
 use protocol::client::Client;
-use protocol::handshake::{Hello, Peer, check_node};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::pki_types::ServerName;
-use trust::{Credentials, Name, Role};
 use wire::resp::response::{
     Response, ResponseError, ResponseLimits, decode_beginning, encode_command,
 };
@@ -40,22 +33,6 @@ const READ_BYTES: usize = 64 << 10;
 const DEPTH_MAX: usize = 32;
 /// The longest answer to a greeting.
 const GREETING_BYTES_MAX: usize = 16 << 10;
-
-/// How this config server identifies itself to nodes.
-pub(crate) struct Identity {
-    pub(crate) cluster: ClusterId,
-    /// Number of this config server.
-    pub(crate) server: u64,
-    pub(crate) secret: Arc<str>,
-    /// `None`: links are plain.
-    pub(crate) credentials: Option<Arc<Credentials>>,
-}
-
-impl fmt::Debug for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Own(config-{} of {})", self.server, self.cluster)
-    }
-}
 
 /// Why a node has not answered.
 #[derive(Debug, thiserror::Error)]
@@ -102,10 +79,6 @@ pub(crate) struct Answers {
     pub(crate) is_cut: bool,
 }
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug> Stream for T {}
-
 /// An open connection. It must be dropped after an error, because replies would no longer match requests.
 #[derive(Debug)]
 pub(crate) struct Link {
@@ -122,27 +95,22 @@ impl Link {
     }
 
     async fn begin(identity: &Identity, target: &Target) -> Result<Link, LinkError> {
-        let failed =
-            |error: io::Error| LinkError::Unreachable(format!("{}: {error}", target.address));
-        let stream = TcpStream::connect(&target.address).await.map_err(failed)?;
-        stream.set_nodelay(true).map_err(failed)?;
-        let stream: Box<dyn Stream> = match &identity.credentials {
-            None => Box::new(stream),
-            Some(credentials) => {
-                let secured = secure(stream, identity.cluster, target, credentials).await;
-                Box::new(secured.map_err(|error| LinkError::Refused(trust::why_failed(&error)))?)
-            }
-        };
+        let Target { node, shard, incarnation, ref address, .. } = *target;
+        let stream = identity.connect(dial::Target { address, shard, node, incarnation }).await;
+        let stream = stream.map_err(|error| match error {
+            DialError::Connect(error) => LinkError::Unreachable(format!("{address}: {error}")),
+            DialError::Greeting(error) => broken(&error),
+            // An old node cannot parse the name of a config server.
+            DialError::Refused(text) if text == "ERR invalid node" => LinkError::Outdated,
+            DialError::Tls(_) | DialError::Refused(_) => LinkError::Refused(error.to_string()),
+            DialError::OtherNode { .. } => LinkError::Unreachable(error.to_string()),
+        })?;
         let mut link = Link { stream, client: Client::default(), db: 0 };
-        link.introduce(identity, target).await?;
+        link.become_client().await?;
         Ok(link)
     }
 
-    async fn introduce(&mut self, identity: &Identity, target: &Target) -> Result<(), LinkError> {
-        let (from, secret) = (Peer::Config(identity.server), identity.secret.as_bytes());
-        let hello = Hello::new(from, identity.cluster, target.shard, target.incarnation, secret);
-        check_node(&self.greet(&hello.words()).await?, target.node)
-            .map_err(|found| LinkError::Unreachable(format!("{} is {found}", target.address)))?;
+    async fn become_client(&mut self) -> Result<(), LinkError> {
         self.greet(&[Verb::COMMAND, Verb::Client.name()]).await?;
         self.greet(&["HELLO", "3", "SETNAME", CLIENT_NAME]).await?;
         let mut setup = Batch::of(&[b"CLIENT", b"NO-TOUCH", b"ON"]);
@@ -157,8 +125,6 @@ impl Link {
         let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
         let answers = self.exchange(&Batch::of(&words), GREETING_BYTES_MAX).await;
         match answers.map_err(|error| broken(&error))?.replies.pop() {
-            // An old node cannot parse the name of a config server.
-            Some(Response::Error(text)) if text == "ERR invalid node" => Err(LinkError::Outdated),
             Some(Response::Error(text)) => Err(LinkError::Refused(text)),
             answer => Ok(answer.unwrap_or(Response::Null)),
         }
@@ -232,18 +198,6 @@ impl Link {
         }
         Ok(())
     }
-}
-
-async fn secure(
-    stream: TcpStream,
-    cluster: ClusterId,
-    target: &Target,
-    credentials: &Arc<Credentials>,
-) -> io::Result<TlsStream<TcpStream>> {
-    let node = Name::node(cluster, target.node).label();
-    let name = ServerName::try_from(node).expect("the label of a node is a name");
-    let connector = TlsConnector::from(Arc::new(credentials.connector(Role::Node)));
-    connector.connect(name, stream).await
 }
 
 /// The error for a connection that the node closed before any command. With TLS, a rejected certificate is noticed

@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use base::NodeId;
+use dial::Identity;
 use tokio::time::{sleep, timeout};
 
-use crate::link::{Answers, Batch, Identity, Link, LinkError};
+use crate::link::{Answers, Batch, Link, LinkError};
 use crate::target::Target;
 
 /// A link that nobody has used for this long is closed.

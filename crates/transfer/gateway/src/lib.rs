@@ -21,7 +21,8 @@ mod server;
 mod verifier;
 
 pub use client::{Answer, Client, ShardSlots, ask};
-pub use node::{Identity, Master, NodeLink};
+pub use dial::Identity;
+pub use node::{Master, NodeLink};
 pub use reply::{Error, Pending};
 pub use server::{Region, Shard, serve};
 pub use verifier::{Comparison, DIFFERENCES_COUNT_MAX, Difference, compare, repair};

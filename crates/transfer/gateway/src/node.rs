@@ -1,21 +1,16 @@
 //! The connection to a master of the own cluster, with many calls of `POLLUX GLOBAL` in flight.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
-use base::{ClusterId, Incarnation, NodeId, ShardId};
+use base::{Incarnation, NodeId, ShardId};
+use dial::{Identity, Stream, Target};
 use protocol::Verb;
 use protocol::client::Client;
 use protocol::global::Call;
-use protocol::handshake::{Hello, Peer, check_node};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, split};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
-use trust::{Credentials, Name, Role};
 use wire::resp::response::{Response, ResponseLimits, encode_command};
 
 use crate::frame::{BODY_BYTES_MAX, STEP_BYTES, within, write_all};
@@ -24,23 +19,6 @@ use crate::reply::{Error, Pending, Replier};
 const OPEN_MAX: Duration = Duration::from_secs(3);
 /// A master may be busy with a long command, or wait for its replicas.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-
-/// How this process identifies itself to the nodes of its cluster.
-#[derive(Clone)]
-pub struct Identity {
-    pub cluster: ClusterId,
-    pub from: Peer,
-    /// The secret of the cluster.
-    pub secret: String,
-    /// `None`: links are plain.
-    pub credentials: Option<Arc<Credentials>>,
-}
-
-impl std::fmt::Debug for Identity {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Identity").field("from", &self.from).finish_non_exhaustive()
-    }
-}
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Master {
@@ -100,34 +78,9 @@ impl Drop for NodeLink {
     }
 }
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
-
 async fn open(identity: &Identity, shard: ShardId, master: &Master) -> io::Result<Box<dyn Stream>> {
-    let Identity { cluster, from, secret, credentials } = identity;
-    let stream = TcpStream::connect(&master.address).await?;
-    stream.set_nodelay(true)?;
-    let mut stream: Box<dyn Stream> = match credentials {
-        None => Box::new(stream),
-        Some(credentials) => {
-            let name = ServerName::try_from(Name::node(*cluster, master.node).label());
-            let connector = TlsConnector::from(Arc::new(credentials.connector(Role::Node)));
-            Box::new(connector.connect(name.expect("the label of a node is a name"), stream).await?)
-        }
-    };
-    let mut client = Client::default();
-    client
-        .queue(&Hello::new(*from, *cluster, shard, master.incarnation, secret.as_bytes()).words());
-    stream.write_all(&client.take_requests()).await?;
-    stream.flush().await?;
-    match receive(&mut stream, &mut client).await? {
-        Response::Error(text) => Err(io::Error::other(text)),
-        reply => match check_node(&reply, master.node) {
-            Ok(()) => Ok(stream),
-            Err(found) => Err(io::Error::other(format!("{} is {found}", master.address))),
-        },
-    }
+    let Master { node, incarnation, ref address } = *master;
+    identity.connect(Target { address, shard, node, incarnation }).await.map_err(io::Error::other)
 }
 
 /// Sends calls and passes on replies, until the connection fails.

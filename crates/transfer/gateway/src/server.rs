@@ -19,9 +19,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::server::TlsStream;
 
+use crate::Identity;
 use crate::client::ShardSlots;
 use crate::frame::{ALIVE_EVERY, Frame, Request, within};
-use crate::node::{Identity, Master, NodeLink};
+use crate::node::{Master, NodeLink};
 use crate::proof;
 
 /// Connections that have not proved a secret yet. At the limit the oldest is closed.

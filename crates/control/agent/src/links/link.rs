@@ -1,22 +1,17 @@
 //! The connection to one node or proxy: `POLLUX HELLO`, then one round trip at a time.
-//!
-//! Identity goes both ways: the process refuses a stranger, and a node's answer must name the node that we
-//! meant, so an address that was reused by someone else is noticed before any order is given.
 
 use std::io;
 use std::sync::Arc;
 
 use base::{ClusterId, Incarnation, NodeId, ProxyId, ShardId};
+use dial::{DialError, Identity, Stream, Target};
 use protocol::Verb;
 use protocol::client::Client;
-use protocol::handshake::{Hello, Peer, check_node, hello_to_proxy};
+use protocol::handshake::{Peer, hello_to_proxy};
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::pki_types::ServerName;
-use trust::{Credentials, Name, Role};
+use trust::Credentials;
 use wire::resp::response::{Response, ResponseError, ResponseLimits};
 
 use crate::links::obey::in_words;
@@ -63,10 +58,6 @@ pub(crate) enum LinkError {
     Stranger { address: String, found: String, expected: String },
 }
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send + std::fmt::Debug {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send + std::fmt::Debug> Stream for T {}
-
 /// An open connection; dropped after any error, because answers would no longer match questions.
 #[derive(Debug)]
 pub(crate) struct Link {
@@ -89,19 +80,19 @@ impl Link {
         expected: &Expected,
         credentials: Option<&Arc<Credentials>>,
     ) -> Result<Link, LinkError> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let stream: Box<dyn Stream> = match credentials {
-            None => Box::new(stream),
-            Some(credentials) => Box::new(secure(stream, expected, credentials).await?),
-        };
-        let mut link = Link::new(stream);
-        let Expected { cluster, shard, node, incarnation, secret } = expected;
-        let hello = Hello::new(Peer::Agent, *cluster, *shard, *incarnation, secret.as_bytes());
-        check_node(&link.call(&hello.words()).await?, *node).map_err(|found| {
-            LinkError::Stranger { address: address.to_owned(), found, expected: node.to_string() }
-        })?;
-        Ok(link)
+        let Expected { cluster, shard, node, incarnation, secret } = expected.clone();
+        let identity =
+            Identity { cluster, from: Peer::Agent, secret, credentials: credentials.cloned() };
+        match identity.connect(Target { address, shard, node, incarnation }).await {
+            Ok(stream) => Ok(Link::new(stream)),
+            Err(DialError::Connect(error) | DialError::Tls(error) | DialError::Greeting(error)) => {
+                Err(error.into())
+            }
+            Err(DialError::Refused(text)) => Err(LinkError::Refused(text)),
+            Err(DialError::OtherNode { address, found }) => {
+                Err(LinkError::Stranger { address, found, expected: node.to_string() })
+            }
+        }
     }
 
     /// Connects to a proxy. It hears its agent on loopback, so the link is plain.
@@ -218,15 +209,4 @@ fn parse<S: DeserializeOwned>(question: Verb, answer: Response) -> Result<S, Lin
         Response::Bulk(json) => serde_json::from_slice(&json).map_err(LinkError::State),
         _ => Err(LinkError::Unexpected(question.name())),
     }
-}
-
-async fn secure(
-    stream: TcpStream,
-    expected: &Expected,
-    credentials: &Arc<Credentials>,
-) -> Result<TlsStream<TcpStream>, LinkError> {
-    let node = Name::node(expected.cluster, expected.node).label();
-    let name = ServerName::try_from(node).expect("the label of a node is a name");
-    let connector = TlsConnector::from(Arc::new(credentials.connector(Role::Node)));
-    Ok(connector.connect(name, stream).await?)
 }
