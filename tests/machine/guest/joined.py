@@ -35,7 +35,7 @@ def set_up():
     found_cluster()
     serves("SET", "kept", "yes")
     join = f"--join {ADDRESS}:7379 --token {pollux('host invite')['token']}"
-    sh("mkdir /clean; mount -o ro,noload /dev/nvme0n3 /clean")
+    sh("mkdir /clean; mount -o ro,noload /dev/vdc /clean")
     for host in "bc":
         boot(host)
         options = [set_options("AGENT_OPTIONS", f"{join} --name {host} --zone {host}"), set_options("CONFIG_OPTIONS", join)]
