@@ -8,7 +8,7 @@
 //!
 //! Looked at when a segment is closed, or a checkpoint was named: at no other time does anything
 //! become unneeded that was needed, but for a consumer that leaves; its segments go with the next of these.
-//! A [lean](crate::space) log keeps nothing that is not needed, and checks at each look at the disk.
+//! A [lean](crate::space) log keeps little that is not needed, and checks at each look at the disk.
 //!
 //! Files of discarded records go by the same two bounds, counted for themselves: nothing reads them but people, and nobody
 //! removes them by hand for years.
@@ -125,7 +125,8 @@ impl Shared {
 
     /// Takes the segments that go out of the list.
     fn give_up(&self) -> Vec<SegmentInfo> {
-        let (retention, is_lean) = (self.retention(), self.space.is_lean());
+        let retention = self.retention();
+        let bytes_max = retention.bytes_max.min(self.space.log_bytes_max());
         let mut segments = self.segments();
         // Behind the lock: a consumer that registers and then finds a segment in the list keeps it.
         let needed_after = self.needed_after(&segments);
@@ -133,9 +134,8 @@ impl Shared {
         let mut given_up = Vec::new();
         while let Some(oldest) = segments.first() {
             let unneeded = oldest.last.is_some_and(|last| last.get() <= needed_after);
-            let is_over = is_lean
-                || total > retention.bytes_max
-                || age_seconds(&oldest.path) > retention.age_seconds_max;
+            let is_over =
+                total > bytes_max || age_seconds(&oldest.path) > retention.age_seconds_max;
             if !(unneeded && is_over) {
                 break;
             }

@@ -7,7 +7,7 @@
 //!   old segments       as retention says |  go as soon as nothing needs them                  | of deletions
 //! ```
 //!
-//! Before the disk is low, its [budget](machine::budget::disk) makes the log *lean*: one checkpoint, small segments, and none that is not
+//! Before the disk is low, its [budget](machine::budget::disk) makes the log *lean*: one checkpoint, small segments, and few that are not
 //! needed.
 //!
 //! A thread looks every [`LOOK_EVERY`]. Who meets a full disk before it does gives the reserve up, and goes on at once.
@@ -163,7 +163,16 @@ impl Space {
         self.is_lean_after(0)
     }
 
-    /// The same when `bytes` more are taken.
+    /// The bound that the disk sets for segments which nothing needs.
+    pub(crate) fn log_bytes_max(&self) -> u64 {
+        match self.room() {
+            Room::Ample if !self.is_lean() => u64::MAX,
+            Room::Ample => self.budget().lean_log_bytes(self.spare_bytes()),
+            Room::Low | Room::Scarce => 0,
+        }
+    }
+
+    /// The same as [`Space::is_lean`] when `bytes` more are taken.
     pub(crate) fn is_lean_after(&self, bytes: u64) -> bool {
         self.room() > Room::Ample
             || self.spare_bytes().saturating_sub(bytes) < self.budget().lean_mark()

@@ -34,7 +34,7 @@ use crate::names::{FileName, InstanceFolder, ShardFolder};
 use crate::progress::Progress;
 use crate::records::{Records, records};
 use crate::restore::Source;
-use crate::store::Store;
+use crate::store::{Store, Use};
 
 const UNFINISHED: &str = "binlog.new";
 /// Name of an image before the log knows it.
@@ -58,6 +58,7 @@ pub(crate) fn rebuild(
     }
     let instance = InstanceFolder { cluster: seed.cluster, timeline: seed.timeline };
     let folder = instance.shard(seed.shard);
+    let _reading = store.lock(&folder.to_string(), Use::Reading);
     let listing = Listing::read(store, folder)?;
     let (mut damaged, mut first_error) = (Vec::new(), None);
     loop {

@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use testkit::client::Client;
+use testkit::random::Random;
 use testkit::small_disk::SmallDisk;
 use testkit::wait::eventually;
 use wire::resp::response::Response;
@@ -24,10 +25,9 @@ fn start(disk: &SmallDisk, dir: &std::path::Path) -> Server {
     Server::run(&mut command)
 }
 
+/// Does not compress, or checkpoints would keep making room.
 fn value(key: u64) -> Vec<u8> {
-    let mut value = format!("{key} ").into_bytes();
-    value.resize(VALUE_BYTES, b'.');
-    value
+    Random::new(key + 1).bytes(VALUE_BYTES)
 }
 
 fn set(client: &mut Client, key: u64) -> Response {
@@ -197,7 +197,7 @@ fn a_cache_takes_many_times_its_disk_without_a_refusal() {
     let dir = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path(), 64 * MB) else { return };
     let ok = Response::Simple("OK".into());
-    let mut random = testkit::random::Random::new(1);
+    let mut random = Random::new(1);
     let values: Vec<Vec<u8>> = (0..7).map(|_| random.bytes(VALUE_BYTES)).collect();
     for round in 0..2 {
         let server = start(&disk, dir.path());

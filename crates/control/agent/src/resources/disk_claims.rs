@@ -8,16 +8,21 @@ use std::time::Duration;
 
 use api::{NodeReport, ProcessState};
 use base::NodeId;
-use machine::budget::disk::{Claims, device};
+use machine::budget::disk::{Claims, LogFiles, device, next_image_bytes};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::basics::directory::replace_unsynced;
 use crate::basics::task::{OwnTask, tell};
+use crate::nodes::damaged_data::DATA_DIR;
 
 /// The shortest time between two versions of the file.
 const PACE: Duration = Duration::from_millis(500);
+/// The files of large nodes are looked at this often, because their logs grow while their data keeps its size.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// A node with less data claims its size in memory.
+const LARGE_BYTES: u64 = 16 << 20;
 /// The smallest step of a node's claim.
 const STEP_BYTES_MIN: u64 = 1 << 20;
 
@@ -55,8 +60,14 @@ fn rounded(bytes: u64) -> u64 {
 }
 
 async fn keep(nodes_dir: PathBuf, mut watched: watch::Receiver<Sizes>) {
-    while watched.changed().await.is_ok() {
+    let mut has_large = false;
+    loop {
+        let patience = if has_large { LOOK_EVERY } else { Duration::MAX };
+        if let Ok(Err(_)) = timeout(patience, watched.changed()).await {
+            return;
+        }
         let (nodes_dir, sizes) = (nodes_dir.clone(), watched.borrow_and_update().clone());
+        has_large = sizes.values().any(|bytes| *bytes >= LARGE_BYTES);
         if let Ok(Err(error)) = spawn_blocking(move || write(&nodes_dir, &sizes)).await {
             tracing::debug!(%error, "the claims on the disk stay as they were");
             watched.mark_changed();
@@ -66,10 +77,20 @@ async fn keep(nodes_dir: PathBuf, mut watched: watch::Receiver<Sizes>) {
 }
 
 fn write(nodes_dir: &Path, sizes: &Sizes) -> io::Result<()> {
-    let on_disk =
-        |(node, bytes): (&NodeId, &u64)| Some((device(&nodes_dir.join(node.to_string()))?, *bytes));
-    let claims = Claims::sum(sizes.iter().filter_map(on_disk));
-    replace_unsynced(&Claims::file(nodes_dir), claims.to_string().as_bytes())
+    let on_disk = |(node, &bytes): (&NodeId, &u64)| {
+        let dir = nodes_dir.join(node.to_string());
+        let files = if bytes < LARGE_BYTES {
+            LogFiles::default()
+        } else {
+            LogFiles::read(&dir.join(DATA_DIR))
+        };
+        Some((device(&dir)?, rounded(next_image_bytes(bytes, files.newest_bytes, files.log_bytes))))
+    };
+    let (claims, file) = (Claims::sum(sizes.iter().filter_map(on_disk)), Claims::file(nodes_dir));
+    if Claims::read(&file) == claims {
+        return Ok(());
+    }
+    replace_unsynced(&file, claims.to_string().as_bytes())
 }
 
 #[cfg(test)]
@@ -88,6 +109,14 @@ mod tests {
         let sizes = [(1, 0), (2, 97 << 20), (3, 1 << 30)];
         write(&nodes_dir, &sizes.map(|(id, bytes)| (NodeId(id), rounded(bytes))).into()).unwrap();
         let claim = Claims::read(&Claims::file(&nodes_dir)).on(device(dir.path()).unwrap());
-        assert_eq!(claim, Some(Claim { nodes: 2, bytes: 101 << 20 }));
+        assert_eq!(claim, Some(Claim { nodes: 2, bytes: 101 << 20, largest_bytes: 100 << 20 }));
+
+        let log = nodes_dir.join("node-2").join(DATA_DIR);
+        std::fs::create_dir(&log).unwrap();
+        let image = std::fs::File::create(log.join(format!("checkpoint-{:020}-1.rdb", 7))).unwrap();
+        image.set_len(8 << 20).unwrap();
+        write(&nodes_dir, &[(NodeId(2), 100 << 20)].into()).unwrap();
+        let claim = Claims::read(&Claims::file(&nodes_dir)).on(device(dir.path()).unwrap());
+        assert_eq!(claim.unwrap().bytes, 10 << 20, "the data compresses");
     }
 }

@@ -58,6 +58,8 @@ pub struct CheckpointFacts {
     /// Of the checkpoint being written, or of the newest: the longest time for which its walk had the executor (µs), by the
     /// clock on the wall.
     pub longest_slice_us: u64,
+    /// Writers have had to wait for the checkpoint being written, because the disk is short.
+    pub slows_writes: bool,
     /// Ops since then.
     pub changes_since_save: u64,
     /// Bytes of the log on disk.

@@ -31,7 +31,7 @@ use image::{FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
 use net::Wake;
 use slots::SlotsOrder;
 pub(crate) use slots::{PendingImage, SlotsImage};
-use space::Throttle;
+use space::{Estimate, Throttle};
 use spacing::{LogBounds, Spacing};
 use store::Progress;
 use wire::resp::reply::ErrorReply;
@@ -250,13 +250,31 @@ impl Checkpointer {
         } else {
             self.take_order(env, front, keys);
         }
-        if let (Some(throttle), Some(log)) = (&self.throttle, keys.log()) {
+        if let (Some(throttle), Some(log)) = (&mut self.throttle, keys.log()) {
+            if log.is_over_limit() {
+                throttle.widen(log);
+            }
             let progress = (self.facts.save_keys_done, self.facts.save_keys_total);
             log.limit(throttle.limit(progress, awake_clock()));
+            if log.is_over_limit() && !std::mem::replace(&mut self.facts.slows_writes, true) {
+                let free_bytes = log.spare_bytes();
+                tracing::warn!(
+                    free_bytes,
+                    "the disk is short, so writers wait for the checkpoint. Free some space"
+                );
+            }
         }
     }
 
+    fn estimate(&self, env: &Environment, front: &Frontend, keys: &Keyspace) -> Estimate {
+        let since = keys.log().zip(self.newest).map(|(it, op)| it.log().bytes_behind(op));
+        let (memory_bytes, has_failed) =
+            (data_bytes(env, front, keys), self.facts.last_save_failed);
+        Estimate::new(memory_bytes, self.newest_bytes, since.unwrap_or(u64::MAX), has_failed)
+    }
+
     fn end_throttle(&mut self, keys: &Keyspace) {
+        self.facts.slows_writes = false;
         if let (Some(_), Some(log)) = (self.throttle.take(), keys.log()) {
             log.limit(None);
         }
@@ -351,9 +369,10 @@ impl Checkpointer {
         self.facts.save_started_at = Some(env.now);
         self.facts.save_keys_total = keys.store().len() as u64;
         self.facts.longest_slice_us = 0;
-        match begin(env, front, keys, None) {
+        let image_bytes = self.estimate(env, front, keys).bytes_max;
+        match begin(env, keys, image_bytes, None) {
             Ok(mut running) => {
-                let (now, image_bytes) = (awake_clock(), data_bytes(env, front, keys));
+                let now = awake_clock();
                 self.spacing.begin(now);
                 self.throttle = keys.log().and_then(|log| Throttle::begin(log, image_bytes, now));
                 running.is_for_replicas = is_for_replicas;
@@ -370,7 +389,7 @@ impl Checkpointer {
 
     /// Whether `save`, the length of the log or the disk asks for a checkpoint.
     fn due(&mut self, env: &Environment, front: &Frontend, keys: &Keyspace) -> Option<SaveKind> {
-        let (settings, facts) = (env.config.settings(), &mut self.facts);
+        let settings = env.config.settings();
         let silent_ms = |since: UnixMs| env.now.0.saturating_sub(since.0);
         let appender = keys.log().filter(|_| !env.is_loading)?;
         if silent_ms(self.looked_at.0) < LOOK_EVERY_MS
@@ -379,15 +398,16 @@ impl Checkpointer {
             return None;
         }
         self.looked_at = (env.now, appender.appended_bytes());
-        let (log, image_bytes) = (appender.log(), data_bytes(env, front, keys));
-        log.expect_image(image_bytes);
+        let (log, image) = (appender.log(), self.estimate(env, front, keys));
+        log.expect_image(image.bytes_max);
+        let facts = &mut self.facts;
         facts.log_bytes = log.bytes_on_disk();
         if facts.last_save_failed && silent_ms(facts.last_try_at) < RETRY_AFTER_MS {
             return None;
         }
         let bytes = log.bytes_behind(self.newest.unwrap_or(0));
         if (facts.last_save_failed || self.freed_at != Some(keys.newest_op()))
-            && space::is_needed(appender, image_bytes, bytes, settings.disk_margin.reserve_bytes)
+            && space::is_needed(appender, image, bytes, settings.disk_margin.reserve_bytes)
         {
             self.freed_at = Some(keys.newest_op());
             return Some(SaveKind::Rewrite);
@@ -628,13 +648,13 @@ fn held_bytes_max(maxmemory: u64) -> u64 {
 /// Begins a checkpoint, or the image for a move.
 fn begin(
     env: &Environment,
-    front: &Frontend,
     keys: &mut Keyspace,
+    image_bytes: u64,
     for_move: Option<SlotsOrder>,
 ) -> Result<Running, String> {
     let appender = keys.log().ok_or("the node keeps no log")?;
     let (position, log) = (appender.position(), appender.log());
-    let (image_bytes, is_ample) = (data_bytes(env, front, keys), log.room() == Room::Ample);
+    let is_ample = log.room() == Room::Ample;
     // The image for a move frees no space, so it must leave as much as it takes.
     let has_room = match for_move {
         None => log.budget().fits(image_bytes, appender.spare_bytes()),

@@ -7,6 +7,7 @@
 //!   3 L + 2 C      archive mark      archives remove their oldest files before they write
 //!   2 L + 1.25 C   checkpoint mark   nodes make a checkpoint as soon as it frees space
 //!   1.5 L + C      floor             archives stop, and writers wait for running checkpoints
+//!   1.5 L + M      last mark         archives remove older backups. M: the largest of those checkpoints
 //!   L                                commands that add data are refused
 //! ```
 //!
@@ -26,6 +27,58 @@ const SLOWEST_RATE: u64 = 1 << 20;
 pub struct Claim {
     pub nodes: u64,
     pub bytes: u64,
+    /// Of the largest node.
+    pub largest_bytes: u64,
+}
+
+/// The most that a node's next image is expected to take. `newest_bytes`: its newest checkpoint, 0 for none. `log_bytes`: the log since.
+///
+/// New data may not compress like the old data, so the log counts in full.
+pub fn next_image_bytes(memory_bytes: u64, newest_bytes: u64, log_bytes: u64) -> u64 {
+    match newest_bytes {
+        0 => memory_bytes,
+        _ => memory_bytes.min((newest_bytes + newest_bytes / 4).saturating_add(log_bytes)),
+    }
+}
+
+/// The bytes in the log directory of a node, as another process sees them by the names of the files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LogFiles {
+    /// The newest checkpoint.
+    pub newest_bytes: u64,
+    /// The segments with ops after that checkpoint.
+    pub log_bytes: u64,
+    /// Older checkpoints, which the node gives up by itself, and unfinished images, which use the claim.
+    pub passing_bytes: u64,
+}
+
+impl LogFiles {
+    pub fn read(directory: &Path) -> LogFiles {
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        let sized = |it: fs::DirEntry| {
+            Some((it.file_name().into_string().ok()?, it.metadata().ok()?.len()))
+        };
+        LogFiles::of(entries.filter_map(sized))
+    }
+
+    fn of(files: impl Iterator<Item = (String, u64)>) -> LogFiles {
+        let (mut checkpoints, mut segments, mut passing_bytes) = (Vec::new(), Vec::new(), 0);
+        for (name, bytes) in files {
+            let op = |digits: &str| Some((digits.get(..20)?.parse::<u64>().ok()?, bytes));
+            checkpoints.extend(name.strip_prefix("checkpoint-").and_then(op));
+            segments.extend(name.strip_suffix(".binlog").and_then(op));
+            passing_bytes += if name.starts_with("snapshot-") { bytes } else { 0 };
+        }
+        let sum = |files: &[(u64, u64)]| files.iter().map(|(_, bytes)| bytes).sum::<u64>();
+        checkpoints.sort_unstable();
+        segments.sort_unstable();
+        let (op, newest_bytes) = checkpoints.pop().unwrap_or_default();
+        let first =
+            segments.iter().rposition(|(first, _)| *first <= op.saturating_add(1)).unwrap_or(0);
+        let (log_bytes, passing_bytes) =
+            (sum(&segments[first..]), passing_bytes + sum(&checkpoints));
+        LogFiles { newest_bytes, log_bytes, passing_bytes }
+    }
 }
 
 /// The claims of a host, by the device number of each file system.
@@ -33,12 +86,16 @@ pub struct Claim {
 pub struct Claims(BTreeMap<u64, Claim>);
 
 impl Claims {
-    /// Sums up nodes, each given as its device and the size of its data.
+    /// Sums up nodes, each given as its device and the size of its next image.
     pub fn sum(nodes: impl IntoIterator<Item = (u64, u64)>) -> Claims {
         let mut claims = BTreeMap::<u64, Claim>::new();
         for (device, bytes) in nodes {
             let claim = claims.entry(device).or_default();
-            *claim = Claim { nodes: claim.nodes + 1, bytes: claim.bytes.saturating_add(bytes) };
+            *claim = Claim {
+                nodes: claim.nodes + 1,
+                bytes: claim.bytes.saturating_add(bytes),
+                largest_bytes: claim.largest_bytes.max(bytes),
+            };
         }
         Claims(claims)
     }
@@ -56,7 +113,8 @@ impl Claims {
     fn parse(text: &str) -> Claims {
         let claim = |line: &str| {
             let mut numbers = line.split(' ').map(|word| word.parse().ok());
-            Some((numbers.next()??, Claim { nodes: numbers.next()??, bytes: numbers.next()?? }))
+            let mut next = || numbers.next()?;
+            Some((next()?, Claim { nodes: next()?, bytes: next()?, largest_bytes: next()? }))
         };
         Claims(text.lines().filter_map(claim).collect())
     }
@@ -69,8 +127,13 @@ impl Claims {
 
 impl fmt::Display for Claims {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "# Written by the agent: device, nodes, bytes of their next checkpoints")?;
-        self.0.iter().try_for_each(|(device, it)| writeln!(f, "{device} {} {}", it.nodes, it.bytes))
+        writeln!(
+            f,
+            "# Written by the agent: device, nodes, bytes of their next checkpoints, bytes of the largest"
+        )?;
+        self.0.iter().try_for_each(|(device, it)| {
+            writeln!(f, "{device} {} {} {}", it.nodes, it.bytes, it.largest_bytes)
+        })
     }
 }
 
@@ -90,7 +153,11 @@ pub struct Budget {
 impl Budget {
     /// The budget as a node sees it. The node knows its own size before the agent does.
     pub fn of_node(low_bytes: u64, claim: Claim, image_bytes: u64) -> Budget {
-        let claim = Claim { nodes: claim.nodes.max(1), bytes: claim.bytes.max(image_bytes) };
+        let claim = Claim {
+            nodes: claim.nodes.max(1),
+            bytes: claim.bytes.max(image_bytes),
+            largest_bytes: claim.largest_bytes.max(image_bytes),
+        };
         Budget { low_bytes, claim }
     }
 
@@ -115,6 +182,16 @@ impl Budget {
 
     pub fn floor(&self) -> u64 {
         self.mark(6, 4)
+    }
+
+    /// Below this mark the nodes cannot even make their checkpoints one after the other.
+    pub fn last_mark(&self) -> u64 {
+        self.mark(6, 0).saturating_add(self.claim.largest_bytes)
+    }
+
+    /// How much log a lean node keeps anyway, so that a replica that restarts needs no full sync.
+    pub fn lean_log_bytes(&self, free_bytes: u64) -> u64 {
+        free_bytes.saturating_sub(self.checkpoint_mark()) / 2 / self.claim.nodes.max(1)
     }
 
     /// How much log a node keeps for a consumer that lags. A small lag may use the space of checkpoints, which is free most of the time.
@@ -145,7 +222,7 @@ impl Budget {
 }
 
 /// The bytes of log that fit on the disk beside a running checkpoint.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Allowance(u64);
 
 impl Allowance {
@@ -174,10 +251,16 @@ mod tests {
     #[test]
     fn claims_add_up_for_each_file_system() {
         let claims = Claims::sum([(7, 100), (9, 5), (7, 30)]);
-        assert_eq!(claims.on(7), Some(Claim { nodes: 2, bytes: 130 }));
-        assert_eq!((claims.on(9), claims.on(8)), (Some(Claim { nodes: 1, bytes: 5 }), None));
+        assert_eq!(claims.on(7), Some(Claim { nodes: 2, bytes: 130, largest_bytes: 100 }));
+        assert_eq!(
+            (claims.on(9), claims.on(8)),
+            (Some(Claim { nodes: 1, bytes: 5, largest_bytes: 5 }), None)
+        );
         assert_eq!(Claims::parse(&format!("{claims}3 1\nx\n")), claims);
-        assert_eq!(Budget::of_node(1, Claim::default(), 8).claim, Claim { nodes: 1, bytes: 8 });
+        assert_eq!(
+            Budget::of_node(1, Claim::default(), 8).claim,
+            Claim { nodes: 1, bytes: 8, largest_bytes: 8 }
+        );
     }
 
     #[test]
@@ -186,6 +269,32 @@ mod tests {
         let marks = [it.lean_mark(), it.archive_mark(), it.checkpoint_mark(), it.floor()];
         assert_eq!(marks.map(|bytes| bytes / MB), [706, 592, 378, 296]);
         assert_eq!(Budget::default().lean_mark(), 0, "no mark and no data");
+    }
+
+    #[test]
+    fn a_claim_follows_the_newest_image_and_counts_new_log_in_full() {
+        for (newest, log, claim) in [(0, 5, 400), (100, 0, 125), (100, 200, 325), (100, 900, 400)] {
+            assert_eq!(next_image_bytes(400, newest, log), claim, "{newest}, {log}");
+        }
+    }
+
+    #[test]
+    fn the_names_of_files_tell_what_the_newest_checkpoint_replaces() {
+        let segments = [(1, 1), (51, 2), (81, 4), (95, 8)]
+            .map(|(op, bytes)| (format!("{op:020}.binlog"), bytes));
+        let images =
+            [(90, 100), (40, 200)].map(|(op, bytes)| (format!("checkpoint-{op:020}-1.rdb"), bytes));
+        let others = [("snapshot-3.tmp", 30), ("discarded-4.binlog", 7)]
+            .map(|(name, bytes)| (name.to_owned(), bytes));
+        let found = LogFiles::of(segments.into_iter().chain(images).chain(others));
+        assert_eq!(found, LogFiles { newest_bytes: 100, log_bytes: 12, passing_bytes: 230 });
+    }
+
+    #[test]
+    fn a_node_beside_a_full_archive_keeps_some_log() {
+        let it = budget(&[100, 100]);
+        assert_eq!(it.lean_log_bytes(it.archive_mark()) / MB, 53);
+        assert_eq!(it.lean_log_bytes(it.checkpoint_mark()), 0);
     }
 
     #[test]

@@ -256,6 +256,7 @@ impl Archiver {
             }
             // Without the log, or without room, they stay as they are.
             if run.files > 1
+                && self.disk.short.is_none_or(|disk| disk.lack(run.bytes) == 0)
                 && self.make_room(run.bytes).is_ok()
                 && !self.add_log(survey, &run.name, run.bytes)?
             {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,13 +9,15 @@ use std::time::{Duration, Instant};
 use base::NodeId;
 use base::number::parse_memory;
 use base::text::size;
-use machine::budget::disk::{Budget, Claims};
+use machine::budget::disk::{Budget, Claims, LogFiles};
 
 use super::Archiver;
 use crate::LOG_DIRECTORY;
+use crate::catalog::Catalog;
 use crate::error::TransferError;
-use crate::names::FileName;
-use crate::retention::shortage::{Cut, Steps, StoreDisk};
+use crate::instances;
+use crate::retention::shortage::{Cut, Steps, StoreDisk, restorable_ops};
+use crate::store::Use;
 
 /// An archive that has written this much below the mark counts as growing.
 const GROWTH_BYTES: u64 = 16 << 20;
@@ -82,8 +83,7 @@ impl Archiver {
         }
         let is_below = |disk: &StoreDisk, mark: u64| disk.free_bytes < mark.saturating_add(bytes);
         if is_below(&disk, disk.mark()) && disk.budget.is_some() {
-            // Running checkpoints use the space that is reserved for them.
-            disk.free_bytes += self.nodes_dir().map_or(0, |dir| unfinished_bytes(dir, device));
+            disk.free_bytes += self.nodes_dir().map_or(0, |dir| passing_bytes(dir, device));
         }
         self.disk.overdrawn_bytes =
             if is_below(&disk, disk.mark()) { self.disk.overdrawn_bytes + bytes } else { 0 };
@@ -91,8 +91,12 @@ impl Archiver {
         self.disk.lacks_since =
             (disk.lack(0) > 0).then(|| self.disk.lacks_since.unwrap_or_else(Instant::now));
         let is_due = is_due && !self.disk.awaits_nodes();
-        let steps = Steps::of(&self.listing.catalog, disk);
-        let removable = steps.removable_bytes();
+        let siblings = if disk.distress() > 0 { self.siblings() } else { Vec::new() };
+        let steps = Steps::of(&self.listing.catalog, &siblings, disk);
+        // A restore that is reading this archive keeps all of it.
+        let turn = self.store.lock(&self.listing.folder.to_string(), Use::Removing);
+        let is_due = is_due && turn.is_some();
+        let removable = if turn.is_some() { steps.removable_bytes() } else { 0 };
         let others = self.uploads.offers.make(self.node, device, removable);
         if let Some(cut) = others.filter(|_| is_due).and_then(|others| steps.cut(bytes, others)) {
             let freed = self.give_up(cut);
@@ -117,6 +121,13 @@ impl Archiver {
                 (self.listing.catalog.bytes() + disk.free_bytes).saturating_sub(disk.mark());
             log_bytes > image_bytes.max(capacity / PARTS_OF_WINDOW)
         })
+    }
+
+    /// The archives of the other shards in this store. An archive that cannot be read vouches for no backup.
+    fn siblings(&self) -> Vec<Catalog> {
+        let own = self.listing.folder;
+        let all = instances::shards(&self.store, own.instance).unwrap_or_default();
+        all.into_iter().filter(|it| it.folder != own).map(|it| it.catalog).collect()
     }
 
     fn nodes_dir(&self) -> Option<&Path> {
@@ -144,11 +155,12 @@ impl Archiver {
     fn give_up(&mut self, Cut { files, window, ends_log }: Cut) -> u64 {
         let catalog = &self.listing.catalog;
         let (bytes, backups) = (catalog.bytes(), catalog.backups.len());
-        let has_log = files.iter().any(|file| matches!(file, FileName::Log(_)));
+        let ops = restorable_ops(catalog);
         if let Some((file, error)) = self.remove(files, true, self.looked_at) {
             tracing::debug!(shard = %self.shard, "archive: {file} stays: {error}");
         }
-        self.cut_at = self.cut_at().max(window.filter(|_| has_log));
+        let is_shorter = restorable_ops(&self.listing.catalog) < ops;
+        self.cut_at = self.cut_at().max(window.filter(|_| is_shorter));
         self.reached_back_to = None;
         if ends_log {
             (self.place, self.whole_at, self.is_at_rest) = (None, None, false);
@@ -161,18 +173,31 @@ impl Archiver {
     }
 }
 
-/// The bytes of the images that the nodes on a device are writing.
-fn unfinished_bytes(nodes_dir: &Path, device: u64) -> u64 {
-    let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-    let files = entries(nodes_dir).flat_map(|node| entries(&node.path().join(LOG_DIRECTORY)));
-    let images = files.filter(|file| file.file_name().to_string_lossy().starts_with("snapshot-"));
-    let images = images.filter_map(|file| file.metadata().ok());
-    images.filter(|image| image.dev() == device).map(|image| image.len()).sum()
+/// The bytes that count as free: running checkpoints use the space that is reserved for them, and nodes give up older checkpoints.
+fn passing_bytes(nodes_dir: &Path, device: u64) -> u64 {
+    let nodes = fs::read_dir(nodes_dir).into_iter().flatten().flatten();
+    let logs = nodes.map(|node| node.path().join(LOG_DIRECTORY));
+    let logs = logs.filter(|log| machine::budget::disk::device(log) == Some(device));
+    logs.map(|log| LogFiles::read(&log).passing_bytes).sum()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::Store;
+
+    #[test]
+    fn nothing_is_removed_while_a_restore_reads_the_shard() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open("", dir.path()).unwrap();
+        store.put("a/file", b"").unwrap();
+        let restores = [store.lock("a", Use::Reading), store.lock("a", Use::Reading)];
+        assert!(restores.iter().all(Option::is_some));
+        assert!(store.lock("a", Use::Removing).is_none());
+        assert!(store.lock("b", Use::Removing).is_some(), "another shard");
+        drop(restores);
+        assert!(store.lock("a", Use::Removing).is_some());
+    }
 
     #[test]
     fn the_largest_archives_of_a_disk_give_way_first() {

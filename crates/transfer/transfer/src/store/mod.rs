@@ -37,6 +37,7 @@ use clients::{Clients, Retries};
 use directory::Directory;
 use pace::Pace;
 pub(crate) use probe::{probe, probe_shared};
+use rustix::fs::{FlockOperation, flock};
 use settings::Settings;
 
 /// What [`Store::get`] reads at most: descriptions and manifests, not data (bytes).
@@ -140,6 +141,26 @@ pub struct Room {
 enum Place {
     Directory(Directory),
     Bucket(Bucket),
+}
+
+/// The purpose of a [`FolderLock`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Use {
+    Reading,
+    Removing,
+}
+
+/// Lasts until it is dropped, or its process ends.
+#[derive(Debug)]
+pub(crate) struct FolderLock(Option<File>);
+
+impl Drop for FolderLock {
+    fn drop(&mut self) {
+        // A child process that is just being started shares the descriptor, so closing would not be enough.
+        if let Some(file) = &self.0 {
+            let _ = flock(file, FlockOperation::Unlock);
+        }
+    }
 }
 
 /// An open store. See the module.
@@ -396,6 +417,19 @@ impl Store {
             }
             Place::Bucket(_) => Ok(None),
         }
+    }
+
+    /// Keeps restores and the removals for a short disk apart. A reader waits for its turn. `None`: a restore is reading the folder.
+    pub(crate) fn lock(&self, folder: &str, purpose: Use) -> Option<FolderLock> {
+        let Place::Directory(directory) = &self.place else { return Some(FolderLock(None)) };
+        let Ok(file) = directory.read(folder) else { return Some(FolderLock(None)) };
+        let operation = match purpose {
+            Use::Reading => FlockOperation::LockShared,
+            Use::Removing => FlockOperation::NonBlockingLockExclusive,
+        };
+        // A file system without locks must not stop either side.
+        (flock(&file, operation) != Err(rustix::io::Errno::WOULDBLOCK))
+            .then_some(FolderLock(Some(file)))
     }
 
     /// After this many more changes every change fails, as if the process had been killed then. For tests.

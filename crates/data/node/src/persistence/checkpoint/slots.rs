@@ -15,6 +15,7 @@ use super::{Checkpointer, Pace, begin};
 use crate::clients::frontend::Frontend;
 use crate::context::environment::Environment;
 use crate::data::keyspace::Keyspace;
+use crate::policies::eviction::data_bytes;
 
 type Outcome = Result<SlotsImage, String>;
 
@@ -92,7 +93,8 @@ impl Checkpointer {
         let Some(order) = self.slots_orders.pop_front() else { return };
         // The sender reads the log from the image's position on.
         keys.commit();
-        match begin(env, front, keys, Some(order.clone())) {
+        let image_bytes = data_bytes(env, front, keys);
+        match begin(env, keys, image_bytes, Some(order.clone())) {
             Ok(running) => (self.running, self.pace) = (Some(running), Pace::Walking),
             Err(why) => order.answer(Err(why)),
         }

@@ -4,14 +4,41 @@
 
 use base::Awake;
 use binlog::{Appender, Log, Room};
-use machine::budget::disk::Allowance;
+use machine::budget::disk::{Allowance, next_image_bytes};
+
+/// The expected size of the next image.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Estimate {
+    /// This much must fit.
+    pub(super) bytes_max: u64,
+    /// For judging whether a checkpoint frees space.
+    likely_bytes: u64,
+}
+
+impl Estimate {
+    /// After a failure the newest checkpoint is no guide: the data may have stopped compressing.
+    pub(super) fn new(
+        memory_bytes: u64,
+        newest_bytes: u64,
+        log_bytes: u64,
+        has_failed: bool,
+    ) -> Estimate {
+        let bytes_max = if has_failed {
+            memory_bytes
+        } else {
+            next_image_bytes(memory_bytes, newest_bytes, log_bytes)
+        };
+        let likely_bytes = if bytes_max < memory_bytes { newest_bytes } else { memory_bytes };
+        Estimate { bytes_max, likely_bytes }
+    }
+}
 
 /// Whether the disk needs a checkpoint now. `log_bytes`: the log after the newest checkpoint.
 ///
 /// Asks for the reserve if the image would fit with that space.
 pub(super) fn is_needed(
     appender: &Appender,
-    image_bytes: u64,
+    Estimate { bytes_max: image_bytes, likely_bytes }: Estimate,
     log_bytes: u64,
     reserve_bytes: u64,
 ) -> bool {
@@ -23,7 +50,7 @@ pub(super) fn is_needed(
     let images: u64 = log.manifest().checkpoints.iter().map(|checkpoint| checkpoint.bytes).sum();
     // On a low disk the older records in the open segment count, too.
     let log_bytes = if is_ample { log_bytes } else { log.bytes_on_disk() };
-    if !budget.pays_off(image_bytes, images + log_bytes, free) {
+    if !budget.pays_off(likely_bytes, images + log_bytes, free) {
         return false;
     }
     let fits = budget.fits(image_bytes, free);
@@ -40,6 +67,7 @@ pub(super) struct Throttle {
     begun: Awake,
     /// The bytes that the log had appended then.
     appended_bytes: u64,
+    image_bytes: u64,
     allowance: Allowance,
 }
 
@@ -54,8 +82,16 @@ impl Throttle {
             log,
             begun: now,
             appended_bytes,
+            image_bytes,
             allowance,
         })
+    }
+
+    /// Lets writers use space that was freed since the beginning.
+    pub(super) fn widen(&mut self, appender: &Appender) {
+        let written = appender.appended_bytes().saturating_sub(self.appended_bytes);
+        let free = appender.spare_bytes().saturating_add(written);
+        self.allowance = self.allowance.max(self.log.budget().allowance(self.image_bytes, free));
     }
 
     /// The limit for the log, when the walk has `(done, total)` keys. `None`: the disk is so full that writes must be refused.
@@ -64,5 +100,20 @@ impl Throttle {
             && self.log.free_bytes() < self.log.budget().low_bytes / 8;
         let released = self.allowance.released(progress, now.ms_since(self.begun));
         (self.log.is_sound() && !is_full).then(|| self.appended_bytes.saturating_add(released))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn after_a_failure_the_size_in_memory_counts() {
+        assert_eq!(Estimate::new(400, 40, 10, false), Estimate { bytes_max: 60, likely_bytes: 40 });
+        assert_eq!(
+            Estimate::new(400, 40, 10, true),
+            Estimate { bytes_max: 400, likely_bytes: 400 }
+        );
+        assert_eq!(Estimate::new(5, 40, 10, false), Estimate { bytes_max: 5, likely_bytes: 5 });
     }
 }

@@ -552,6 +552,7 @@ fn pollux(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("pollux_disk_sync_stalled_ms", disk.sync_stalled_ms);
     out.field("pollux_disk_sync_stalls", disk.sync_stalls);
     out.field("pollux_disk_room", room_name(disk.room));
+    out.field("pollux_disk_slows_writes", u8::from(cx.node.checkpointer.facts.slows_writes));
     out.field("pollux_disk_free_bytes", disk.free_bytes);
     out.field("pollux_disk_refused_ms", disk.refused_ms);
     out.field("pollux_disk_full_errors", disk.troubles.full);
