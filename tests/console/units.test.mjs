@@ -85,7 +85,10 @@ test("times are read as the command line reads them", () => {
   process.env.TZ = "Europe/Berlin";
   try {
     const now = Date.parse("2026-12-21T10:00:05+01:00");
-    const rows = examples("bin/cli/src/moment.tsv").map(([text, before]) => [text, before === null ? null : now - before]);
+    const rows = examples("bin/cli/src/moment.tsv").map(([text, before]) => [
+      text,
+      before === null ? null : now - before,
+    ]);
     check((text) => format.parseTime(text, now), [...rows, ["23:50", null]]);
   } finally {
     if (zone === undefined) delete process.env.TZ;

@@ -33,7 +33,7 @@ fn is_inside(name: &str, setup: &str) -> bool {
     }
     let own = std::env::current_exe().expect("a test is a program");
     let mut script = setup.to_owned();
-    write!(script, "\n\"$0\" --exact vip::tests::{name} --nocapture").expect("text");
+    write!(script, "\n\"$0\" --exact network::vip::tests::{name} --nocapture").expect("text");
     // What it leaves behind ends with the first process of its process namespace.
     let output = Command::new("unshare")
         .args(["--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"])
@@ -175,7 +175,7 @@ fn it_is_told_why_a_host_gets_no_address() {
     assert!(TcpListener::bind("10.77.0.1:0").is_ok(), "what is the host's own stays");
 
     let own = std::env::current_exe().expect("a test is a program");
-    let test = "vip::tests::without_the_right_there_is_no_address";
+    let test = "network::vip::tests::without_the_right_there_is_no_address";
     let words = format!("setpriv --bounding-set=-net_admin --inh-caps=-all {}", own.display());
     assert!(run(&format!("{words} --exact {test} --nocapture")).contains("1 passed"));
 }
