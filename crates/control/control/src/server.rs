@@ -258,6 +258,7 @@ pub async fn run(options: Options, stop: impl Future<Output = ()>) -> Result<(),
         let mut departure = server.departure.clone();
         let absence = tokio::select! {
             () = &mut stop => {
+                server.controller.consensus.hand_over().await;
                 server.stop().await;
                 return Ok(());
             }
@@ -286,14 +287,14 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn a_request_that_outlasts_its_server_is_sent_to_another_server() {
-        let (dir, listen) = (tempfile::tempdir().expect("tempdir"), testkit::ports::free_address());
+    /// Server `id` of a new group whose members listen on `addresses`.
+    async fn start(dir: &Path, id: u64, addresses: &[SocketAddr]) -> Server {
+        let members = (1..).zip(addresses.iter().map(SocketAddr::to_string));
         let options = Options {
-            dir: dir.path().join("config"),
-            listen,
-            server_id: 1,
-            members: Members::Founders([(1, listen.to_string())].into()),
+            dir: dir.join(format!("config-{id}")),
+            listen: addresses[id as usize - 1],
+            server_id: id,
+            members: Members::Founders(members.collect()),
             seeds: Vec::new(),
             cluster: base::ClusterId(1),
             secret: "a secret".into(),
@@ -303,7 +304,35 @@ mod tests {
             probes: false,
             programs: None,
         };
-        let server = Server::start(options).await.expect("start");
+        Server::start(options).await.expect("start")
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_leader_that_hands_over_starts_an_election_without_any_timeout() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let addresses = [(); 3].map(|()| testkit::ports::free_address());
+        let mut servers = Vec::new();
+        for id in 1..=3 {
+            servers.push(start(dir.path(), id, &addresses).await);
+        }
+        let group = || servers.iter().map(|server| &server.controller.consensus);
+        let leader = || group().map(Consensus::servers).find(|it| it.leader == Some(it.own_id));
+        let term = eventually_async("a leader", async || leader()).await.term;
+        group().for_each(Consensus::stop_election_timer);
+        eventually_async("a later term", async || {
+            futures_util::future::join_all(group().map(Consensus::hand_over)).await;
+            group().any(|consensus| consensus.servers().term > term).then_some(())
+        })
+        .await;
+        for server in servers {
+            server.stop().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_that_outlasts_its_server_is_sent_to_another_server() {
+        let dir = tempfile::tempdir().expect("tempdir");
+        let server = start(dir.path(), 1, &[testkit::ports::free_address()]).await;
         let controller = Arc::clone(&server.controller);
         eventually_async("a leader", async || controller.with(|_, _, _| ()).ok()).await;
         let mut request = std::pin::pin!(controller.until(|_, _, _| None::<()>));

@@ -14,7 +14,7 @@
 //! | a membership counts as soon as it is in the log, and no other follows until it is committed | `MembershipState::ensure_committed` | a majority of the new voters must answer first |
 //! | a change of voters is two entries, joint and final, and the caller's future writes the second | `ManagementApi::change_membership_with_payload` | any leader ends a joint membership that it finds |
 //! | a leader that has become a learner keeps leading | `is_removed_leader` in `core/step_down_watcher.rs` | it is made to hand over |
-//! | a leader that hands over sends no heartbeats | `RaftCore::send_heartbeat` | the voters hold an election |
+//! | a leader that hands over sends no heartbeats | `RaftCore::send_heartbeat` | the voters hold an election, also if the successor is down |
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -145,10 +145,10 @@ impl Consensus {
         }
         let is_learner =
             metrics.membership_config.membership().learner_ids().any(|id| id == metrics.id);
-        match voters.first().filter(|_| is_learner) {
-            Some(next) => self.raft.trigger().transfer_leader(*next).await.map_err(unconfirmed),
-            None => Ok(()),
+        if is_learner {
+            self.hand_over().await;
         }
+        Ok(())
     }
 
     /// Every change of voters goes through here. `retains`: servers that lose their vote stay as learners.

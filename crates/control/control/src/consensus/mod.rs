@@ -5,6 +5,7 @@
 //! ```
 
 mod addresses;
+mod handover;
 mod identity;
 mod log;
 mod machine;

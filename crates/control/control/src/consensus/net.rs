@@ -1,4 +1,4 @@
-//! Raft's messages between config servers: `POST /v1/raft/{append,vote,pre-vote,snapshot}`, postcard in and out,
+//! Raft's messages between config servers: `POST /v1/raft/{append,vote,pre-vote,snapshot,transfer-leader}`, postcard in and out,
 //! with the cluster's id and secret in the headers, and sender, receiver and their group (identity.rs).
 //!
 //! A message may take the time that Raft allows, plus the time that its bytes need on a very slow line. Heartbeats travel on another
@@ -15,7 +15,8 @@ use openraft::errors::{
 };
 use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use reqwest::{Method, StatusCode};
@@ -197,6 +198,14 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         self.call(RPCTypes::Vote, "pre-vote", &rpc, &option).await
     }
 
+    async fn transfer_leader(
+        &mut self,
+        rpc: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.call(RPCTypes::TransferLeader, "transfer-leader", &rpc, &option).await
+    }
+
     async fn full_snapshot(
         &mut self,
         vote: Vote,
@@ -239,6 +248,7 @@ pub(crate) async fn serve(
         "append" => answer(body, |rpc| raft.append_entries(rpc)).await,
         "vote" => answer(body, |rpc| raft.vote(rpc)).await,
         "pre-vote" => answer(body, |rpc| raft.pre_vote(rpc)).await,
+        "transfer-leader" => answer(body, |rpc| raft.handle_transfer_leader(rpc)).await,
         "snapshot" => {
             let install = |(vote, meta, snapshot): (Vote, SnapshotMeta, Vec<u8>)| {
                 raft.install_full_snapshot(vote, Snapshot { meta, snapshot })
