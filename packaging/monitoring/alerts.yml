@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. Pollux has alarms of its own (`pollux alarm list`); these are for those who have Prometheus already.
-# How to use them: docs/monitoring.md
+# How to use them: docs/guides/monitoring.md
 groups:
   - name: pollux-instances
     rules:

@@ -1,4 +1,4 @@
-"""The image under podman, as in docs/container.md."""
+"""The image under podman, as in docs/guides/container.md."""
 
 import contextlib
 

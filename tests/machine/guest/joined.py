@@ -1,4 +1,4 @@
-"""Three hosts as in docs/production.md. Hosts b and c are containers with their own systemd."""
+"""Three hosts as in docs/guides/install.md. Hosts b and c are containers with their own systemd."""
 
 import shlex
 import threading

@@ -1,4 +1,4 @@
-"""What the scenes share: commands, a client, and the first steps of docs/production.md."""
+"""What the scenes share: commands, a client, and the first steps of docs/guides/install.md."""
 
 import json
 import socket

@@ -124,7 +124,7 @@ fn tarball(root: &Path, tree: &Path, out: &Path, effort: Effort) -> Result<PathB
     let path = out.join(format!("{name}.tar.gz"));
     let level = if effort == Effort::Shipped { "gzip -9n" } else { "gzip -1n" };
     let extras = scratch()?;
-    put(&root.join("docs/tarball.md"), &extras.path().join("INSTALL.md"), 0o644)?;
+    put(&root.join("docs/guides/tarball.md"), &extras.path().join("INSTALL.md"), 0o644)?;
     let recipe = fs::read_to_string(root.join("packaging/Containerfile"))?;
     let compiling = recipe.split("\n\n").find(|stage| stage.starts_with("FROM ${RUST}"));
     let compiling = compiling.context("the Containerfile has no stage that compiles")?;
@@ -263,7 +263,7 @@ mod tests {
             assert!(system.join(file).exists(), "{file}");
         }
         let pages = system.join("usr/share/doc/pollux");
-        assert!(pages.join("backup.md").exists() && pages.join("design/log.md").exists());
+        assert!(pages.join("guides/backup.md").exists());
         for name in manual::files(&root).unwrap().keys().filter(|name| manual::is_page(name)) {
             let page = pages.join(name);
             for link in manual::links(&fs::read_to_string(&page).unwrap()) {

@@ -255,7 +255,7 @@ pub(crate) struct Up {
 )]
 pub(crate) struct Server {
     /// A file in the form of redis.conf, then parameters: --port, --bind, --dir, --appendfsync, --maxclients,
-    /// --requirepass, --maxmemory, --maxmemory-policy, --databases, ... (docs/settings.md)
+    /// --requirepass, --maxmemory, --maxmemory-policy, --databases, ... (docs/reference/settings.md)
     #[arg(
         value_name = "CONFIG-FILE | --NAME VALUE",
         trailing_var_arg = true,

@@ -1,4 +1,4 @@
-//! How a config server changes to the group that a takeover founds, in its own directory (docs/design/takeover.md).
+//! How a config server changes to the group that a takeover founds, in its own directory (docs/internals/design/takeover.md).
 //!
 //! ```text
 //!   stage    next-<group>/raft.redb   the founder's begins with its state; that of a server that rejoins is empty

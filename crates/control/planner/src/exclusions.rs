@@ -1,7 +1,7 @@
 //! What excludes what: the rule for each pair of features of an instance.
 //!
 //! The commands that begin a feature ask [`State::check_may_begin`], and a dry run applies the same commands to a copy of the
-//! state. `docs/combinations.md` is made from [`PAIRS`].
+//! state. `docs/reference/combinations.md` is made from [`PAIRS`].
 //!
 //! Invariant: an old Raft log replays to the same state. So no refusal between two released features is added or removed here
 //! without a new Raft command.

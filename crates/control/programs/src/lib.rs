@@ -1,4 +1,4 @@
-//! The programs of one service, that is, of an agent or a config server. See `docs/design/upgrades.md`.
+//! The programs of one service, that is, of an agent or a config server. See `docs/internals/design/upgrades.md`.
 //!
 //! ```text
 //!   order --> service: fetch, check, choose --> record --> launcher: start the chosen program, or fall back

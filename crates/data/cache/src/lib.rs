@@ -1,4 +1,4 @@
-//! The protocol of the proxies' cache for hot keys (docs/design/proxy-cache.md).
+//! The protocol of the proxies' cache for hot keys (docs/internals/design/proxy-cache.md).
 //!
 //! ```text
 //!   Heat      at a proxy: which reads are frequent

@@ -1,4 +1,4 @@
-//! JSON documents: see `docs/design/json.md`.
+//! JSON documents: see `docs/internals/design/json.md`.
 //!
 //! ```text
 //!   text --parse--> Packed --+--> Edit --bytes--> log --apply--> Document --root--> Json --Printer--> text

@@ -1,4 +1,4 @@
-//! What a master's replies wait for: the nodes that may take its place (docs/design/durability.md). Pure.
+//! What a master's replies wait for: the nodes that may take its place (docs/internals/design/durability.md). Pure.
 //!
 //! ```text
 //!   newest  -------------------------------------|  executed

@@ -1,4 +1,4 @@
-//! When a node may act as master of its shard, and which nodes its replies wait for (docs/design/durability.md).
+//! When a node may act as master of its shard, and which nodes its replies wait for (docs/internals/design/durability.md).
 //!
 //! ```text
 //!   Lease          until when the config servers let this node act as master

@@ -7,7 +7,7 @@
 //!             stamps                                           stamps       until Shard::collect finds them settled
 //! ```
 //!
-//! `docs/design/regions.md` explains the design, and `docs/conflicts.md` the rules. Read `change`, `progress` and `key`
+//! `docs/internals/design/regions.md` explains the design, and `docs/reference/conflicts.md` the rules. Read `change`, `progress` and `key`
 //! first, then `shard`.
 //!
 //! Invariants

@@ -2,7 +2,7 @@
 //!
 //! Whoever runs on a core keeps it for the rest of his slice, some milliseconds, however nice he is. A thread that asks for short
 //! slices gets the core earlier when it wakes, and no more of it in sum (EEVDF, Linux 6.12; older ones ignore the wish). Clients
-//! notice it while an image is written or sent: docs/performance.md has the figures.
+//! notice it while an image is written or sent: docs/reference/performance.md has the figures.
 //!
 //! A unit of systemd may forbid these system calls (`SystemCallFilter=~@resources`, as Debian's for Redis does), and then the
 //! process that makes one is killed. So where there is a filter a child process tries them first, once.

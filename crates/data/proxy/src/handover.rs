@@ -1,4 +1,4 @@
-//! The threads that carry connections from a proxy to another proxy of its host (`docs/design/proxy-clients.md`).
+//! The threads that carry connections from a proxy to another proxy of its host (`docs/internals/design/proxy-clients.md`).
 //!
 //! ```text
 //!   > the offer as JSON

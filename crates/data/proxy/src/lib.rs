@@ -7,7 +7,7 @@
 //!           <--replies, in order--        <-----------
 //! ```
 //!
-//! `docs/design/cluster.md` describes the messages that the proxy receives and sends. `layers.txt` lists all layers.
+//! `docs/internals/design/cluster.md` describes the messages that the proxy receives and sends. `layers.txt` lists all layers.
 //! The main layers, from the top:
 //!
 //! | module | job |

@@ -1,5 +1,5 @@
 //! Links from this node to the other nodes of the instance: they take what is published here, and questions to several nodes at
-//! once. Who gets what, and what goes over the links: `docs/design/cluster.md`.
+//! once. Who gets what, and what goes over the links: `docs/internals/design/cluster.md`.
 //!
 //! ```text
 //!   executor --[ Mail ]--> bus thread --link--> node address of each node that is to hear something

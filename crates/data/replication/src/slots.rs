@@ -1,4 +1,4 @@
-//! The link by which a master copies slots from the master of another shard. What goes over it: `docs/design/slot-moves.md`.
+//! The link by which a master copies slots from the master of another shard. What goes over it: `docs/internals/design/slot-moves.md`.
 //!
 //! ```text
 //!   > POLLUX HELLO ...                              as every node

@@ -1,4 +1,4 @@
-//! Search on hashes and JSON documents: see `docs/design/search.md`.
+//! Search on hashes and JSON documents: see `docs/internals/design/search.md`.
 //!
 //! ```text
 //!   Store --noted keys--> Indexes --> Index <--select-- Selection <--plan-- Request <--parse-- words

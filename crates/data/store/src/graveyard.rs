@@ -11,7 +11,7 @@
 //! The store only sends; whoever owns the thread (the kernel) receives and drops. Without a
 //! thread (tests, tools) everything is dropped at once.
 //!
-//! `docs/design/freeing.md` says for every command, and for whatever else lets go of much, where it is freed.
+//! `docs/internals/design/freeing.md` says for every command, and for whatever else lets go of much, where it is freed.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;

@@ -9,7 +9,7 @@
 //!   End ---------------------------------------------------------->  unlock
 //! ```
 //!
-//! A *part* is the share of one shard in a transaction. `docs/design/transactions.md` explains why the protocol is right.
+//! A *part* is the share of one shard in a transaction. `docs/internals/design/transactions.md` explains why the protocol is right.
 
 mod bytes;
 pub mod coordinator;

@@ -5,7 +5,7 @@
 //!          <--Backup, RecoveryStatus--------                <--TransferReport------------------        <--
 //! ```
 //!
-//! How it works: `docs/design/backup.md`.
+//! How it works: `docs/internals/design/backup.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -243,7 +243,7 @@ pub struct NodeStatus {
     /// Of a replica: how far it is on its way to the master's data, and why it takes all of it.
     #[serde(default)]
     pub sync: Option<SyncState>,
-    /// Reasons of the full synchronizations that the process took part in, and how often. The reasons: `docs/design/synchronization.md`.
+    /// Reasons of the full synchronizations that the process took part in, and how often. The reasons: `docs/internals/design/synchronization.md`.
     #[serde(default)]
     pub full_syncs: BTreeMap<String, u64>,
     /// Ops that it has set aside, because the next master did not have them. The count stays when their files are removed.

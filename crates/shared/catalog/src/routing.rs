@@ -177,7 +177,7 @@ pub fn slot_of_scan(spec: &CommandSpec, args: &Args<'_>) -> Option<Slot> {
 }
 
 /// A proxy searches in rounds. The request of a round is `COMMAND marker count message... arguments...`, and the proxy does not
-/// read the messages. See `docs/design/search.md`.
+/// read the messages. See `docs/internals/design/search.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SearchRound {
     /// Each shard replies with its part, as a string. If a query has scores and no messages, the shard replies with an array

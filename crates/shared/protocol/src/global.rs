@@ -6,7 +6,7 @@
 //!   channel ─ TLS ─> gateway of the other region ─ Call ─> master
 //! ```
 //!
-//! `docs/design/regions.md` explains the words. A stamp is a number here, which [`time_of`] turns into a time.
+//! `docs/internals/design/regions.md` explains the words. A stamp is a number here, which [`time_of`] turns into a time.
 
 use base::UnixMs;
 use schemars::JsonSchema;

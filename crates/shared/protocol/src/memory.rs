@@ -1,6 +1,6 @@
 //! What `maxmemory` promises of a host's memory, and of the buffers of clients. Pure.
 //!
-//! The agent divides its host by these sizes, and config servers and nodes warn by them. See `docs/hosts.md`.
+//! The agent divides its host by these sizes, and config servers and nodes warn by them. See `docs/guides/hosts.md`.
 
 use base::text::size;
 

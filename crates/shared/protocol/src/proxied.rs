@@ -1,4 +1,4 @@
-//! Messages that make proxies and shards act as one server. `docs/design/proxy-clients.md` shows the dialogues.
+//! Messages that make proxies and shards act as one server. `docs/internals/design/proxy-clients.md` shows the dialogues.
 
 use std::fmt;
 

@@ -7,7 +7,7 @@
 //!           └─ copy      while slots are not global yet
 //! ```
 //!
-//! `docs/design/channels.md` explains the design.
+//! `docs/internals/design/channels.md` explains the design.
 //!
 //! Invariants
 //! - Nothing after `Outlet::held` is sent.

@@ -5,7 +5,7 @@
 //!   (channel, copy, verifier, config leader)                     └─ NodeLink ─ POLLUX GLOBAL ─> master
 //! ```
 //!
-//! `docs/design/channels.md` explains the design.
+//! `docs/internals/design/channels.md` explains the design.
 //!
 //! Invariants
 //! - Nothing but the ID of the global instance is sent before both ends have proved its secret.

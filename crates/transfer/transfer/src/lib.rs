@@ -8,7 +8,7 @@
 //!   pollux transfer (worker) --a process for each job--> pollux transfer --job
 //! ```
 //!
-//! How it works: `docs/design/backup.md`. No node waits for anything here.
+//! How it works: `docs/internals/design/backup.md`. No node waits for anything here.
 //!
 //! Invariants
 //! - Nothing in the directory of a running node is written, created or locked.

@@ -89,7 +89,7 @@ securityContext: {{ include "pollux.overlay" (list $security .Values.podSecurity
 
 {{- define "pollux.container" -}}
 {{- $security := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
-{{- $repository := required "image.repository must name your image: see docs/kubernetes.md" .Values.image.repository -}}
+{{- $repository := required "image.repository must name your image: see docs/guides/kubernetes.md" .Values.image.repository -}}
 image: "{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext: {{ include "pollux.overlay" (list $security .Values.securityContext) }}

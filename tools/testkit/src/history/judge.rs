@@ -7,7 +7,7 @@ use super::masters::{self, Overlap};
 use super::{Act, Micros, Operation};
 
 /// What a failover of `async` may lose: writes acknowledged so shortly before the last one of their master
-/// (docs/design/durability.md).
+/// (docs/internals/design/durability.md).
 const LOSS_AGE_MAX: Micros = 9_000_000;
 
 /// What an instance promises.

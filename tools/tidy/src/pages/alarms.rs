@@ -1,4 +1,4 @@
-//! The table of docs/alarms.md: the alarms that are preset.
+//! The table of docs/reference/alarms.md: the alarms that are preset.
 
 use planner::alarms::model::AlarmState;
 use planner::alarms::{RULES, setting};
@@ -6,7 +6,7 @@ use planner::alarms::{RULES, setting};
 use super::Page;
 
 pub const PAGE: Page = Page {
-    path: "docs/alarms.md",
+    path: "docs/reference/alarms.md",
     begin: "<!-- The table is written by `cargo xtask alarm-table`. -->\n",
     end: None,
     tables: table,

@@ -1,4 +1,4 @@
-//! The tables of docs/commands.md: how each command behaves, by the way in which a client reaches an instance.
+//! The tables of docs/reference/commands.md: how each command behaves, by the way in which a client reaches an instance.
 
 use catalog::routing::{NO_CLUSTER, Routing, routing};
 use catalog::{COMMANDS, CommandSpec, Find, Group, NO_DEBUGGER};
@@ -6,7 +6,7 @@ use catalog::{COMMANDS, CommandSpec, Find, Group, NO_DEBUGGER};
 use super::Page;
 
 pub const PAGE: Page = Page {
-    path: "docs/commands.md",
+    path: "docs/reference/commands.md",
     begin: "<!-- The tables are written by `cargo xtask commands`. -->\n",
     end: None,
     tables,

@@ -1,4 +1,4 @@
-//! The table of docs/monitoring.md, and whether dashboards and alert rules go by names that exist.
+//! The table of docs/guides/monitoring.md, and whether dashboards and alert rules go by names that exist.
 
 use base::metric::{Kind, METRICS, Metric, Whole};
 use base::prometheus;
@@ -6,7 +6,7 @@ use base::prometheus;
 use super::Page;
 
 pub const PAGE: Page = Page {
-    path: "docs/monitoring.md",
+    path: "docs/guides/monitoring.md",
     begin: "<!-- The table is written by `cargo xtask monitoring`. -->\n",
     end: Some("<!-- The table ends here. -->\n"),
     tables: table,

@@ -19,7 +19,7 @@ pub(crate) enum Backup {
                             pollux backup policy shop --encrypt-key-file /etc/pollux.key\n  \
                             pollux backup policy cache --schedule off --recovery-window off\n\n\
                             The schedule has the five fields of crontab, in UTC: minute, hour, day, month, day of the week. Credentials of \
-                            a store come from the environment of each agent or from a file: see docs/backup.md.")]
+                            a store come from the environment of each agent or from a file: see docs/guides/backup.md.")]
     Policy(Policy),
     /// Make a backup of an instance now
     #[command(after_help = "Example:\n  pollux backup create shop\n\n\

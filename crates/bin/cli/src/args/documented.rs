@@ -57,8 +57,8 @@ fn every_documented_command_is_understood() {
     let gateways = vec!["10.0.0.1:7380".to_owned()];
     fs::write(&token, api::GlobalToken { name: "orders".to_owned(), access, gateways }.to_string())
         .unwrap();
-    let pages = fs::read_dir(root.join("docs")).unwrap().map(|page| page.unwrap().path());
-    let pages = pages.filter(|page| page.extension().is_some_and(|kind| kind == "md"));
+    let folders = ["start", "guides", "reference"].map(|name| root.join("docs").join(name));
+    let pages = folders.iter().flat_map(fs::read_dir).flatten().map(|page| page.unwrap().path());
     let mut count = 0;
     for page in pages.chain([root.join("README.md")]) {
         for command in commands(&fs::read_to_string(&page).unwrap()) {

@@ -148,7 +148,7 @@ pub(crate) enum Instance {
 pub(crate) struct Set {
     /// Name of the instance
     pub(crate) name: String,
-    /// Parameters of redis.conf with their new values, for all nodes: see docs/settings.md
+    /// Parameters of redis.conf with their new values, for all nodes: see docs/reference/settings.md
     #[arg(value_name = "NAME=VALUE", value_parser = parameter, group = "change")]
     pub(crate) params: Vec<(String, String)>,
     #[command(flatten)]

@@ -72,7 +72,7 @@ pub(super) async fn create(
     options: Options,
 ) -> Result<()> {
     let from = origin(from)
-        .map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/migrate.md"))?;
+        .map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/guides/migrate.md"))?;
     let client = connect(dir)?;
     let mut stop = Stop::listen()?;
     match from {

@@ -148,7 +148,7 @@ fn address(text: &str) -> Result<Address, String> {
 }
 
 fn wrong_address(why: impl std::fmt::Display) -> Trouble {
-    Trouble::usage(format!("--from: {why}"), "see docs/migrate.md")
+    Trouble::usage(format!("--from: {why}"), "see docs/guides/migrate.md")
 }
 
 fn old_server(args: &Start) -> Result<OldServer, String> {

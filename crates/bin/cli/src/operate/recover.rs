@@ -291,7 +291,7 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
 /// Serves the file until the instance has its data.
 async fn file_in_place(client: &Client, dir: &Path, args: &Recover, file: &str) -> Result<()> {
     let Recover { ref name, force, dry_run, json, skip_unknown_types, .. } = *args;
-    origin(file).map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/backup.md"))?;
+    origin(file).map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/guides/backup.md"))?;
     // Loading the file may take long, so a wrong name is reported first.
     let settings = client.call(routes::INSTANCE_SETTINGS, &[("name", name)], &()).await;
     let params = settings.map_err(|error| unreachable(dir, error))?.params;

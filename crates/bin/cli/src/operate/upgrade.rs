@@ -65,7 +65,7 @@ async fn begin(client: &Client, args: &Upgrade, path: &Path) -> Result<()> {
     match status(client).await {
         Err(error) if error.code() == Some(ErrorCode::NotFound) => bail!(Trouble::new(
             "the cluster runs a version without `pollux upgrade`",
-            "upgrade host by host this time: see \"By hand\" in docs/upgrade.md",
+            "upgrade host by host this time: see \"By hand\" in docs/guides/upgrade.md",
         )),
         found => drop(found.map_err(failed)?),
     }

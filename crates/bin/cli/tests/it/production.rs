@@ -1,4 +1,4 @@
-//! The commands of `docs/production.md` work as they are written.
+//! The commands of `docs/guides/install.md` work as they are written.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Decides whether a host sends its whole report, or a short renewal: see `docs/adr/0031-idle-hosts-renew.md`.
+//! Decides whether a host sends its whole report, or a short renewal: see `docs/internals/adr/0031-idle-hosts-renew.md`.
 //!
 //! ```text
 //!   equal reports --> `is_idle` --> the leader answers `may_renew` --> renewals --any change or error--> whole reports

@@ -1,4 +1,4 @@
-//! table: the rules that are preset, in the order in which people see them. docs/alarms.md shows them.
+//! table: the rules that are preset, in the order in which people see them. docs/reference/alarms.md shows them.
 //!
 //! In texts NAME stands for the instance and HOST for the host. Names never change: people name them in silences, and dashboards
 //! go by them.

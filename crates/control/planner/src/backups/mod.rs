@@ -5,7 +5,7 @@
 //!   clock of the leader -----^
 //! ```
 //!
-//! How the parts work together: `docs/design/backup.md`.
+//! How the parts work together: `docs/internals/design/backup.md`.
 
 mod archivers;
 mod catalog;

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Why nobody is contradicted: the first look comes when every lease of the old group is over. Who acts as master then does so by the
-//! promises of all who could take his place (docs/design/durability.md), so there is one at most, and a successor that the old
+//! promises of all who could take his place (docs/internals/design/durability.md), so there is one at most, and a successor that the old
 //! group named in its last moment cannot have begun: for that he would need a lease.
 //!
 //! Why nothing is lost that was acknowledged: with all nodes of the shard there, the last master is among them, or one that has what

@@ -1,4 +1,4 @@
-//! The surviving hosts go on alone, after the loss of most config servers (docs/design/takeover.md). Pure.
+//! The surviving hosts go on alone, after the loss of most config servers (docs/internals/design/takeover.md). Pure.
 //!
 //! [`plan`] decides whether a takeover may begin, and what it loses. The other functions adapt the decisions of the new group.
 

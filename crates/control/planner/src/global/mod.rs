@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Regions are separate clusters. Each keeps a copy of the [`Roster`](roster::Roster), and copies merge without conflict.
-//! docs/design/global-control.md explains the steps.
+//! docs/internals/design/global-control.md explains the steps.
 //!
 //! Invariants
 //! - A member is retired only when all active members hold its seal and have the same writes of it.

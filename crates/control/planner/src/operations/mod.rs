@@ -1,4 +1,4 @@
-//! Operations: all work that takes longer than a request. `docs/adr/0011-operations.md` gives the reasons for this design.
+//! Operations: all work that takes longer than a request. `docs/internals/adr/0011-operations.md` gives the reasons for this design.
 //!
 //! ```text
 //!   Begin --> phase --Advance--> phase --Advance--> Ended: done, failed or cancelled

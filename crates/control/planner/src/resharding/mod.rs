@@ -17,7 +17,7 @@
 //! Several givers copy into one shard at once, and hand over one after the other, the oldest move first. Only that move brings the
 //! libraries of functions to a new shard. If that move fails, the other moves into the new shard begin again, too.
 //!
-//! What nodes say and do: docs/design/slot-moves.md.
+//! What nodes say and do: docs/internals/design/slot-moves.md.
 
 pub(crate) mod balance;
 mod copies;

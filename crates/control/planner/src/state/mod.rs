@@ -21,7 +21,7 @@
 //! - Leases are granted only in `Held`, and not while a switchover is fencing.
 //! - Only a member of `in_sync` is promoted, unless a person accepts the loss; a command that would do otherwise is refused.
 //! - The master of a shard is a member of `in_sync`; `in_sync` is never empty.
-//! - Nobody becomes a member before the master counts with it: `joining` comes first (docs/design/durability.md).
+//! - Nobody becomes a member before the master counts with it: `joining` comes first (docs/internals/design/durability.md).
 //! - A node that is retired belongs to no shard, and is forgotten when its agent has removed it.
 //! - Numbers of shards, nodes, proxies and events are never reused.
 //! - Each slot of an instance belongs to one of its shards. `resharding/state.rs` describes how slots move.

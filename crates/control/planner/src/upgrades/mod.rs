@@ -1,4 +1,4 @@
-//! Upgrades: all processes change to another program, one at a time. Pure. See `docs/design/upgrades.md`.
+//! Upgrades: all processes change to another program, one at a time. Pure. See `docs/internals/design/upgrades.md`.
 //!
 //! ```text
 //!   Begin --> forward --Complete--> trial --Finish--> closed, new capabilities on

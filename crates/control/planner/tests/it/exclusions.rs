@@ -183,13 +183,13 @@ fn the_page_on_combinations_is_current() {
     }
     page += "\nAll other pairs of these features are allowed:\n\n";
     Feature::ALL.iter().for_each(|feature| writeln!(page, "- {}", feature.name()).unwrap());
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/combinations.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/combinations.md");
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(&path, &page).unwrap();
     }
     assert!(
         std::fs::read_to_string(&path).unwrap() == page,
-        "docs/combinations.md is out of date: UPDATE=1 rewrites it"
+        "docs/reference/combinations.md is out of date: UPDATE=1 rewrites it"
     );
 }
 

@@ -49,7 +49,7 @@ pub(crate) fn random_seed() -> io::Result<u64> {
     base::random::bytes().map(u64::from_le_bytes)
 }
 
-/// For the thread of the executor: clients notice when it waits for threads that have time (docs/design/checkpoints.md).
+/// For the thread of the executor: clients notice when it waits for threads that have time (docs/internals/design/checkpoints.md).
 pub(crate) fn hurry() {
     if let Err(error) = net::hurry() {
         debug!(%error, "no short slices for the executor");

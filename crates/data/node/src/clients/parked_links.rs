@@ -1,4 +1,4 @@
-//! Keeps the messages of a subscriber while the subscriber moves to another proxy (`docs/design/proxy-clients.md`).
+//! Keeps the messages of a subscriber while the subscriber moves to another proxy (`docs/internals/design/proxy-clients.md`).
 //!
 //! Invariant: the next link gets all messages since PARK, or an error.
 

@@ -10,7 +10,7 @@
 //!   RELEASE 17                       ----------->  writes go on; they do after 20 ms in any case
 //! ```
 //!
-//! This module decides, and knows neither sockets nor a log. Why it is right: `docs/design/backup.md`.
+//! This module decides, and knows neither sockets nor a log. Why it is right: `docs/internals/design/backup.md`.
 //!
 //! Invariants
 //! - From its mark on a master writes nothing for [`HOLD_MS`], unless the one who draws has said that the cut is over. A lost link

@@ -11,7 +11,7 @@
 //!
 //! The marks are ops of the log, so both sides begin at the same op, however far apart in time; and a walk delivers the
 //! data as it was when it began ([`store::digest::SlotDigests`]), so both are about that op, however long they take.
-//! [digests.md](../../../../../docs/design/digests.md) says why it is done so.
+//! [digests.md](../../../../../docs/internals/design/digests.md) says why it is done so.
 //!
 //! Moves of slots take their digests by the same walk ([`SlotsWalk`]). Such a walk writes no marks, and is no round.
 //!

@@ -78,7 +78,7 @@ const NO_ROOM: &str = "the disk is nearly full, and has no room for a checkpoint
 const TOO_SLOW: &str = "clients change or remove data faster than the disk takes it, and what waits takes too much memory";
 
 /// A checkpoint may hold this part of `maxmemory` beyond it, or so much where that is little (bytes). Hosts are advised to
-/// leave room for it (docs/production.md).
+/// leave room for it (docs/guides/install.md).
 const PART_HELD_MAX: u64 = 2;
 const HELD_BYTES_MIN: u64 = 64 << 20;
 

@@ -1,5 +1,5 @@
 //! Moves of slots between shards: what this node does in them while it is the master of its shard. Who says what to whom:
-//! `docs/design/slot-moves.md`.
+//! `docs/internals/design/slot-moves.md`.
 //!
 //! ```text
 //!   POLLUX MOVES --> give   threads send image and log of the slots to whoever asks; a fence holds commands on them

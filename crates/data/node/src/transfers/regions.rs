@@ -1,5 +1,5 @@
 //! The shard's part in a global instance: a master follows its order, ends batches, and answers calls.
-//! The design is in `docs/design/regions.md`, and the stamps themselves are in the keyspace.
+//! The design is in `docs/internals/design/regions.md`, and the stamps themselves are in the keyspace.
 
 mod calls;
 mod copy;

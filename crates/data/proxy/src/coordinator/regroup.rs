@@ -1,4 +1,4 @@
-//! Moves keys until `keep-together` is in force at all masters: see `docs/design/key-groups.md`.
+//! Moves keys until `keep-together` is in force at all masters: see `docs/internals/design/key-groups.md`.
 //!
 //! Each round is a transaction, and the masters say where it begins. So any proxy can continue the work of any other proxy.
 

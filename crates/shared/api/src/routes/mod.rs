@@ -6,7 +6,7 @@
 //!                        +--> OpenAPI document --> types of the console
 //! ```
 //!
-//! "Add a REST resource" in docs/development.md shows how to add a route.
+//! "Add a REST resource" in docs/internals/development.md shows how to add a route.
 
 mod alarms;
 mod backups;

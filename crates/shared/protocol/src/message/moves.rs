@@ -1,4 +1,4 @@
-//! Moves of slots between shards: what nodes are told of them, and what they tell (docs/design/slot-moves.md).
+//! Moves of slots between shards: what nodes are told of them, and what they tell (docs/internals/design/slot-moves.md).
 
 use base::routes::NodeRoute;
 use base::{ShardId, SlotSet};
@@ -51,7 +51,7 @@ pub struct MoveState {
     /// `give`, `take` or `drop`.
     #[serde(rename = "do")]
     pub task: String,
-    /// One word, see docs/design/slot-moves.md.
+    /// One word, see docs/internals/design/slot-moves.md.
     pub stage: String,
     #[serde(default)]
     pub keys: u64,

@@ -140,10 +140,10 @@ mod tests {
         }
     }
 
-    /// A failure prints the row that `docs/settings.md` should have.
+    /// A failure prints the row that `docs/reference/settings.md` should have.
     #[test]
     fn the_manual_shows_the_table() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/settings.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/settings.md");
         let page = std::fs::read_to_string(path).expect("the page is there");
         let lines: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
         for (line, row) in lines.iter().zip(PARAMETERS) {

@@ -10,7 +10,7 @@
 //!
 //! A side is the old server or the instance. Each may have any number of masters.
 //! An import is a migration into one shard, without a filter and without a way back. `mirror` takes the place of its replay.
-//! `docs/design/migration.md` explains the design.
+//! `docs/internals/design/migration.md` explains the design.
 //!
 //! Invariants
 //! - Each copy equals its original at the position of the feeds, unless the backlog lists the key, or a running scan has yet

@@ -1,4 +1,4 @@
-//! Suggests settings for an instance from its measurements. Pure. `docs/monitoring.md` lists the rules.
+//! Suggests settings for an instance from its measurements. Pure. `docs/guides/monitoring.md` lists the rules.
 
 mod order;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `keep-together-auto`: decides which key groups form and dissolve. Pure. See `docs/design/key-groups.md`.
+//! `keep-together-auto`: decides which key groups form and dissolve. Pure. See `docs/internals/design/key-groups.md`.
 //!
 //! ```text
 //!   each second:  Facts --Watch::look--> Step::Measure --sizes from the nodes--> Watch::decide --> ChangeSettings

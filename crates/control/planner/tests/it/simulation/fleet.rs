@@ -1,5 +1,5 @@
 //! An instance whose slots move between its shards, while processes die, hosts are cut off and the config servers change their leader. The
-//! decisions are the real ones; nodes do as docs/design/slot-moves.md says.
+//! decisions are the real ones; nodes do as docs/internals/design/slot-moves.md says.
 //!
 //! Looked at after every step of 10 ms:
 //! - at no instant two nodes could take a write to one slot;

@@ -1,4 +1,4 @@
-//! Runs the examples of `docs/conflicts.md`, and compares the page with them. `UPDATE=1` rewrites it.
+//! Runs the examples of `docs/reference/conflicts.md`, and compares the page with them. `UPDATE=1` rewrites it.
 
 mod table;
 
@@ -132,12 +132,12 @@ fn each_example_ends_as_the_page_says() {
     refusals()
         .into_iter()
         .for_each(|(what, refusal)| writeln!(page, "| {what} | {refusal} |").unwrap());
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/conflicts.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/conflicts.md");
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(&path, &page).unwrap();
     }
     assert!(
         std::fs::read_to_string(&path).unwrap() == page,
-        "docs/conflicts.md is out of date: UPDATE=1 rewrites it"
+        "docs/reference/conflicts.md is out of date: UPDATE=1 rewrites it"
     );
 }

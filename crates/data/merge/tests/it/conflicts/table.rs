@@ -1,4 +1,4 @@
-//! table: the rules and examples from which `docs/conflicts.md` is made.
+//! table: the rules and examples from which `docs/reference/conflicts.md` is made.
 
 /// What all regions have run before, what A runs, what B runs later without having seen that, and the result.
 pub(super) type Example = [&'static str; 4];
@@ -6,8 +6,8 @@ pub(super) type Example = [&'static str; 4];
 pub(super) const INTRODUCTION: &str = "\
 # Conflicts between regions
 
-These are the rules of [regions](regions.md).
-[The design](design/regions.md) explains how they work.
+These are the rules of [regions](../guides/regions.md).
+[The design](../internals/design/regions.md) explains how they work.
 
 In a *global instance* every region takes writes, and sends them to the others afterwards.
 Two writes *conflict* when each was made before its region had received the other.
@@ -151,7 +151,7 @@ XSETID is not sent.
         "\
 Regions share the groups of a stream, and which entries are *done* for each group.
 An entry is done after XACK, a read with NOACK, or XGROUP DELCONSUMER of its consumer.
-All other entries are *open*, and [each region delivers them](regions.md#consumer-groups).
+All other entries are *open*, and [each region delivers them](../guides/regions.md#consumer-groups).
 Consumers and deliveries are not sent.
 
 Of XGROUP CREATE, SETID and DESTROY the latest wins, and DEL removes the groups that were created or set earlier.
@@ -210,7 +210,7 @@ A deadline is an absolute time, which each region reads by its own clock.
 
 A key that expires or is evicted in one region is removed in all.
 That removal loses against every write that is later than what the region had.
-A due key is hidden at once, and [freed](regions.md#when-a-region-is-away) when the other regions have confirmed its deadline.
+A due key is hidden at once, and [freed](../guides/regions.md#when-a-region-is-away) when the other regions have confirmed its deadline.
 If a region was not waited for and had extended the deadline, that region writes the key again.
 So EXPIRE in time saves a key, unless the key was evicted, or a client has written to the key where it was due.
 A command that finds the key due and writes nothing, such as EXPIRE or DEL, sends nothing.
@@ -276,7 +276,7 @@ Each write follows its own rule, so one may win and another lose.
 WATCH sees a write of another region only after it has arrived.
 
 Loaded scripts and published messages stay in their region.
-So do changes of [functions and indexes](regions.md#functions-and-indexes) after a join: make them in each region.
+So do changes of [functions and indexes](../guides/regions.md#functions-and-indexes) after a join: make them in each region.
 ",
         &[
             ["", "SET x a; SET y a", "SET y b", "x = a; y = b"],
@@ -286,7 +286,7 @@ So do changes of [functions and indexes](regions.md#functions-and-indexes) after
 ];
 
 pub(super) const RETURN_RULES: &str = "\
-A region that [joins again](regions.md#when-a-region-is-away) copies the data of the others.
+A region that [joins again](../guides/regions.md#when-a-region-is-away) copies the data of the others.
 They no longer know when they wrote, so its unsent writes replace nothing of that data, even if they are later.
 It makes again its increments, pushes, PFADDs and XACKs.
 So it does with the keys, fields, members, entries and consumer groups that the others do not have.

@@ -1,4 +1,4 @@
-//! A shard's steps in a change of `keep-together`: see `docs/design/key-groups.md`.
+//! A shard's steps in a change of `keep-together`: see `docs/internals/design/key-groups.md`.
 //!
 //! Invariants
 //! - A transaction has locked the whole shard, and records how to undo these steps.

@@ -15,7 +15,7 @@ use base::Awake;
 
 /// Checkpoints take one part in so many of the time, as long as the slack allows it.
 const PARTS_OF_TIME: u32 = 10;
-/// The log may be longer than wanted by so much (bytes). Loading that takes some seconds (docs/performance.md).
+/// The log may be longer than wanted by so much (bytes). Loading that takes some seconds (docs/reference/performance.md).
 const SLACK_BYTES_MAX: u64 = 512 << 20;
 /// ... and by so many times the wanted length: who wants a short log gets one.
 const SLACK_PER_WANTED: u64 = 7;

@@ -9,7 +9,7 @@
 //!   in an instance: the process of an import -> Import -> master client
 //! ```
 //!
-//! `docs/design/interop.md` has the plan and the reasons.
+//! `docs/internals/design/interop.md` has the plan and the reasons.
 //!
 //! Invariants
 //! - The stream is one sequence of bytes for all replicas; an offset counts its bytes, as in Redis.

@@ -1,4 +1,4 @@
-//! docs/commands.md against what really happens: each command at a standalone server, through a proxy, and at a node.
+//! docs/reference/commands.md against what really happens: each command at a standalone server, through a proxy, and at a node.
 //!
 //! ```text
 //!   examples.txt --each line--> pollux server --> its reply, and what its keys hold then
@@ -22,7 +22,7 @@ use wire::resp::request::split_line;
 use super::{POLLUX, ok, string, text};
 use crate::server::Server;
 
-const PAGE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/commands.md"));
+const PAGE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/commands.md"));
 const EXAMPLES: &str = include_str!("examples.txt");
 
 /// Asked of each key of an example afterwards: one of them has its value.

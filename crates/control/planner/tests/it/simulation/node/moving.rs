@@ -1,4 +1,4 @@
-//! Slots that change their shard, as docs/design/slot-moves.md has it: routes, fences, copies and removals. A write is a key of its own.
+//! Slots that change their shard, as docs/internals/design/slot-moves.md has it: routes, fences, copies and removals. A write is a key of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
