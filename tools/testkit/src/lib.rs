@@ -16,6 +16,7 @@ pub mod handicap;
 pub mod history;
 pub mod hosts;
 pub mod leases;
+pub mod load;
 pub mod machines;
 pub mod moves;
 pub mod needs;

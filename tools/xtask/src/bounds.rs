@@ -2,9 +2,6 @@
 
 use anyhow::{Result, ensure};
 
-/// The number of keys that the promises speak of. With fewer keys fixed costs dominate, so no bound applies.
-pub(crate) const KEYS_PROMISED: u64 = 5_000_000;
-
 /// Panics if there are no values.
 pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();

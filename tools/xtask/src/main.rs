@@ -4,7 +4,6 @@
 
 mod alarms;
 mod awake;
-mod bench;
 mod bounds;
 mod busy_cache;
 mod clients;
@@ -13,28 +12,18 @@ mod crash_states;
 mod crashes;
 mod cuts;
 mod faults;
-mod flood;
 mod follow;
-mod footprint;
-mod full_load;
-mod hot_key;
 mod instructions;
-mod keep_together;
-mod load;
 mod mastership;
-mod migration;
+mod measure;
 mod mistakes;
 mod moves;
 mod package;
 mod recovery;
-mod regions;
 mod scaling;
 mod servers;
-mod service;
-mod stalls;
 mod storm;
 mod suite;
-mod transactions;
 mod upgrade;
 
 use std::process::ExitCode;
@@ -50,7 +39,6 @@ enum Task {
     Alarms(alarms::Options),
     /// Write the table of docs/alarms.md
     AlarmTable,
-    Bench(bench::Options),
     BusyCache(busy_cache::Options),
     /// Print the largest circle of imports in each crate that has layers
     Circles,
@@ -66,26 +54,18 @@ enum Task {
     /// Fails if a write is lost that the status does not report, or if a time is longer than SPECIFICATION.md promises.
     Failover(mastership::Options),
     Faults(faults::Options),
-    Flood(flood::Options),
     Follow(follow::Options),
-    Footprint(footprint::Options),
-    HotKey(hot_key::Options),
-    KeepTogether(keep_together::Options),
     Instructions(instructions::Options),
     #[command(name = awake::TASK, hide = true)]
     KeepAwake,
-    Load(load::Options),
-    Migration(migration::Options),
+    Measure(measure::Options),
     Mistakes(mistakes::Options),
     /// Write the table of docs/monitoring.md
     Monitoring,
     Moves(moves::Options),
     Package(package::Options),
     Recovery(recovery::Options),
-    Regions(regions::Options),
     Scaling(scaling::Options),
-    Service(service::Options),
-    Stalls(stalls::Options),
     Storm(storm::Options),
     Suite(suite::Options),
     /// Move the master under write load, and measure the longest wait of a writer
@@ -94,9 +74,7 @@ enum Task {
     Switchover(mastership::Options),
     /// Check what rustfmt and clippy cannot: imports, file lengths, module docs, words, links
     Tidy,
-    Transactions(transactions::Options),
     Upgrade(upgrade::Options),
-    Wakes(service::wakes::Options),
 }
 
 fn main() -> ExitCode {
@@ -106,7 +84,6 @@ fn main() -> ExitCode {
     let outcome = match &Task::parse() {
         Task::Alarms(options) => alarms::run(root, options),
         Task::AlarmTable => pages::alarms::PAGE.write(root),
-        Task::Bench(options) => awake::during(|| bench::run(root, options)),
         Task::BusyCache(options) => busy_cache::run(root, options),
         Task::Circles => tidy::print_circles(root),
         Task::Clients(options) => clients::run(root, options),
@@ -117,31 +94,21 @@ fn main() -> ExitCode {
         Task::Cuts(options) => cuts::run(root, options),
         Task::Failover(options) => mastership::failover(root, options),
         Task::Faults(options) => faults::run(root, options),
-        Task::Flood(options) => awake::during(|| flood::run(root, options)),
         Task::Follow(options) => follow::run(root, options),
-        Task::Footprint(options) => footprint::run(root, options),
-        Task::KeepTogether(options) => awake::during(|| keep_together::run(root, options)),
-        Task::HotKey(options) => awake::during(|| hot_key::run(root, options)),
         Task::Instructions(options) => instructions::run(root, options),
         Task::KeepAwake => awake::run(),
-        Task::Load(options) => load::run(root, options),
-        Task::Migration(options) => migration::run(root, options),
+        Task::Measure(options) => awake::during(|| measure::run(root, options)),
         Task::Mistakes(options) => mistakes::run(root, options),
         Task::Monitoring => pages::monitoring::PAGE.write(root),
         Task::Moves(options) => moves::run(root, options),
         Task::Package(options) => package::run(root, options),
         Task::Recovery(options) => recovery::run(root, options),
-        Task::Regions(options) => awake::during(|| regions::run(root, options)),
         Task::Scaling(options) => awake::during(|| scaling::run(root, options)),
-        Task::Service(options) => awake::during(|| service::run(root, options)),
-        Task::Stalls(options) => awake::during(|| stalls::run(root, options)),
         Task::Storm(options) => storm::run(root, options),
         Task::Suite(options) => suite::run(root, options),
         Task::Switchover(options) => mastership::switchover(root, options),
         Task::Tidy => tidy::run(root),
-        Task::Transactions(options) => transactions::run(root, options),
         Task::Upgrade(options) => upgrade::run(root, options),
-        Task::Wakes(options) => awake::during(|| service::wakes::run(root, options)),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -170,10 +137,11 @@ mod tests {
             "compat --proxy true",
             "failover --signal stop --durability sync",
             "moves --binary pollux",
-            "bench --proxy --rounds 1",
+            "measure --quick --bin pollux",
+            "measure sweep BITOP --before older",
+            "measure --large --write",
             awake::TASK,
             "alarms",
-            "bench",
             "clients",
             "compat",
             "crash-states",
@@ -181,20 +149,10 @@ mod tests {
             "cuts",
             "failover",
             "faults",
-            "flood",
-            "footprint",
-            "hot-key",
-            "keep-together",
             "instructions",
-            "load",
-            "migration",
             "moves",
             "recovery",
-            "regions",
             "scaling",
-            "service",
-            "stalls",
-            "wakes",
             "storm",
             "switchover",
         ] {

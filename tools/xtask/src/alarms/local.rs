@@ -17,8 +17,8 @@ use testkit::site::{Site, master, pid, replica};
 use testkit::wait::try_within;
 use testkit::webhook::Webhook;
 
+use super::full_load::FullLoad;
 use super::{Fault, LOOK_EVERY, PATIENCE, Place};
-use crate::full_load::FullLoad;
 use crate::servers::{scratch, start_pollux_anywhere};
 
 /// Clients that may be connected when there are too many.
@@ -395,9 +395,8 @@ pub(super) const FAULTS: &[Fault<Machine>] = &[
                 machine.run("alarm set cpu-saturated --threshold 80 --for 3s")?;
                 machine.site.client().say(&format!("DEBUG POPULATE {KEYS} many"));
                 // In the background: with pauses between strikes the node would be idle for a fifth of the time.
-                let (address, args) =
-                    (machine.site.endpoint().parse()?, ["-c", "2", "KEYS", "nothing:*"]);
-                machine.load = Some(FullLoad::begin(&["nice"], address, &args)?);
+                let args = ["-c", "2", "KEYS", "nothing:*"];
+                machine.load = Some(FullLoad::begin(machine.site.port(), &args)?);
             }
             Ok(())
         },

@@ -5,6 +5,7 @@
 //!   quiet stretch --> for each fault: strike, again and again if it takes that --> the alarm, with its time --> mend, forget the alarm
 //! ```
 
+mod full_load;
 mod hosts;
 mod local;
 

@@ -1,0 +1,38 @@
+//! The cases, by topic.
+
+mod cluster;
+mod commands;
+mod flood;
+mod loading;
+mod memory;
+mod migration;
+mod moves;
+mod regions;
+mod service;
+mod stalls;
+
+use super::case::Topic;
+
+/// In the order of the page.
+pub(super) static ALL: [Topic; 15] = [
+    commands::COMMANDS,
+    commands::SWEEP,
+    commands::THREADS,
+    memory::MEMORY,
+    service::SERVICE,
+    service::WAKES,
+    cluster::PROXY,
+    cluster::HOT_KEY,
+    cluster::TRANSACTIONS,
+    moves::MOVES,
+    loading::LOADING,
+    stalls::STALLS,
+    regions::REGIONS,
+    migration::MIGRATION,
+    flood::FLOOD,
+];
+
+pub(super) fn help() -> String {
+    let line = |topic: &Topic| format!("\n  {:14}{}", topic.name, topic.title);
+    format!("Topics:{}", String::from_iter(ALL.iter().map(line)))
+}
