@@ -16,6 +16,7 @@
 //! This module is one of the few with `unsafe`: it is the allocator's interface.
 
 pub(crate) mod heap;
+mod memcheck;
 mod pages;
 mod slabs;
 

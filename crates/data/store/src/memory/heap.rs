@@ -22,6 +22,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base::allocation::size_class;
 
+use super::memcheck;
 use super::pages::{self, SLAB_BYTES};
 
 /// Longer allocations are left to the allocator of the program.
@@ -33,10 +34,12 @@ const CLASS_COUNT: usize = 111;
 const BATCH_PLACES_MAX: usize = 32;
 const BATCH_BYTES_MAX: usize = 8192;
 const HEADER_BYTES: usize = size_of::<Header>().next_multiple_of(64);
+/// The link of a free list, at the start of each free place.
+const LINK_BYTES: usize = size_of::<usize>();
 
 /// Bytes of a place, by class. The smallest place holds the link of a free list.
 static PLACE_BYTES: [usize; CLASS_COUNT] = {
-    let (mut all, mut class) = ([size_of::<usize>(); CLASS_COUNT], 1);
+    let (mut all, mut class) = ([LINK_BYTES; CLASS_COUNT], 1);
     while class < CLASS_COUNT {
         let bytes = all[class - 1];
         all[class] = bytes + if bytes < 256 { STEP_BYTES } else { 1 << (bytes.ilog2() - 4) };
@@ -91,12 +94,14 @@ pub(crate) fn allocate(bytes: usize) -> NonNull<u8> {
     };
     super::count_place(PLACE_BYTES[class] as i64);
     // A thread that is ending may have lost its cache.
-    CACHE
+    let place = CACHE
         .try_with(|cache| {
             let list = &cache.lists[class];
             list.pop().unwrap_or_else(|| refill(class, list, cache.batch(class)))
         })
-        .unwrap_or_else(|_| refill(class, &FreeList::new(), 0))
+        .unwrap_or_else(|_| refill(class, &FreeList::new(), 0));
+    memcheck::allocated(place, bytes);
+    place
 }
 
 /// # Safety
@@ -106,6 +111,7 @@ pub(crate) unsafe fn free(memory: NonNull<u8>, bytes: usize) {
         // SAFETY: `allocate` has used this layout.
         return unsafe { dealloc(memory.as_ptr(), large_layout(bytes)) };
     };
+    memcheck::freed(memory);
     super::count_place(-(PLACE_BYTES[class] as i64));
     #[cfg(debug_assertions)]
     super::frees::add(bytes);
@@ -170,16 +176,20 @@ impl FreeList {
     /// The place is of the list's class, and has no other owner.
     #[inline]
     unsafe fn push(&self, place: NonNull<u8>) {
+        memcheck::permit(place, LINK_BYTES);
         // SAFETY: every place has room for an address.
         unsafe { place.cast().write_unaligned(self.first.replace(Some(place))) };
+        memcheck::forbid(place, LINK_BYTES);
         self.length.update(|length| length + 1);
     }
 
     #[inline]
     fn pop(&self) -> Option<NonNull<u8>> {
         let place = self.first.get()?;
+        memcheck::permit(place, LINK_BYTES);
         // SAFETY: `push` has written the link, and the list has owned the place since.
         self.first.set(unsafe { place.cast().read_unaligned() });
+        memcheck::forbid(place, LINK_BYTES);
         self.length.update(|length| length - 1);
         Some(place)
     }
@@ -296,6 +306,7 @@ impl Class {
     fn next_slab(&mut self) -> Slab {
         self.partial.pop_first().unwrap_or_else(|| {
             let slab = Slab(pages::acquire());
+            memcheck::forbid(slab.at(HEADER_BYTES), SLAB_BYTES - HEADER_BYTES);
             // SAFETY: the slab is aligned, and has no other owner.
             unsafe { slab.at(0).cast().write(Header { free: FreeList::new(), taken: 0 }) };
             self.slabs += 1;
