@@ -169,7 +169,7 @@ test("keys are written and found, and what they hold stays text", async () => {
 
   const search = page.getByRole("searchbox", { name: /Keys that begin with/ });
   await search.fill("user:");
-  await page.getByText("5 keys, all looked at").waitFor();
+  await page.getByText("5 keys, scan complete").waitFor();
   await search.fill("greet");
   await page.getByRole("button", { name: /greeting/ }).click();
   await shows(page, "hello");
@@ -463,7 +463,7 @@ test("the console works below the path of a reverse proxy", async (context) => {
 
 test("a running server is migrated, and the writes go back", async () => {
   const { page, errors } = admin;
-  // An instance of another cluster stands for the old server.
+  // An instance of another cluster stands for the source.
   secondRegion = await startCluster();
   const confirm = async (opener, submit) => {
     await page.getByRole("button", { name: opener }).click();
@@ -482,7 +482,7 @@ test("a running server is migrated, and the writes go back", async () => {
   await page.getByText("Both sides are equal.").waitFor();
   await confirm("Go back…", "Go back");
   await page.getByText("Point your applications at redis://").waitFor();
-  await page.getByText("The old server takes the writes").waitFor();
+  await page.getByText("The source takes the writes").waitFor();
   await confirm("End…", "End it");
   await page.getByText("No migration is running").waitFor();
   assert.deepEqual(errors, []);

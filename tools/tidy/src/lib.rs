@@ -1,6 +1,6 @@
 //! Checks of the source tree and of the manual's generated tables.
 //!
-//! They are quick, so `./test` runs them as tests. `xtask`, which takes long to build, offers them as tasks.
+//! They are quick, so `./test` runs them as tests. `xtask`, which takes long to build, offers the checks as a task.
 
 pub mod pages;
 mod rules;

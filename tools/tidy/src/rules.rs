@@ -1,5 +1,6 @@
 //! Style that can be executed: what rustfmt and clippy do not check.
 
+mod documents;
 mod features;
 mod guards;
 pub(crate) mod layers;
@@ -193,7 +194,7 @@ const UNSAFE_FILES: &[&str] = &[
     "crates/data/lua/src/protect",
 ];
 
-/// Words of the glossary's last column that have no other use here. Texts that clients see keep Redis' words.
+/// Words that the project avoids, each with its replacement. Texts that clients see keep Redis' words.
 const BANNED_WORDS: &[(&str, &str)] = &[
     ("daemon", "agent"),
     ("orchestrator", "controller"),
@@ -216,22 +217,7 @@ pub fn run(root: &Path) -> Result<()> {
             check_source(&format!("{folder}/{file}"), &text, &mut faults);
         }
     }
-    let mut documents = Vec::new();
-    collect(&root.join("docs"), "md", &mut documents)?;
-    for name in [
-        "README.md",
-        "ARCHITECTURE.md",
-        "CONTRIBUTING.md",
-        "SPECIFICATION.md",
-        "CHANGELOG.md",
-        "SECURITY.md",
-    ] {
-        documents.push(root.join(name));
-    }
-    for path in &documents {
-        let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
-        check_links(root, path, &text, &mut faults);
-    }
+    documents::check(root, &mut faults)?;
     if faults.is_empty() {
         return Ok(());
     }
@@ -309,34 +295,6 @@ fn check_source(name: &str, text: &str, faults: &mut Vec<String>) {
                     faults.push(format!("{}: `{banned}`: say {better}", place()));
                 }
             }
-        }
-    }
-}
-
-/// Relative links must lead to a file of the tree.
-fn check_links(root: &Path, path: &Path, text: &str, faults: &mut Vec<String>) {
-    let folder = path.parent().unwrap_or(root);
-    for piece in text.split("](").skip(1) {
-        let Some((link, _)) = piece.split_once(')') else { continue };
-        let file = link.split('#').next().unwrap_or_default();
-        if file.is_empty() || file.contains("://") || file.contains(' ') {
-            continue;
-        }
-        if !matches!(folder.join(file).try_exists(), Ok(true)) {
-            let name = path.strip_prefix(root).unwrap_or(path).display();
-            faults.push(format!("{name}: link to {file}, which is not there"));
-        }
-    }
-    check_paths(root, path, text, faults);
-}
-
-/// Paths of source files in back quotes, from the root of the repository.
-fn check_paths(root: &Path, path: &Path, text: &str, faults: &mut Vec<String>) {
-    for quoted in text.split('`').skip(1).step_by(2) {
-        let is_path = quoted.starts_with("crates/") || quoted.starts_with("tools/");
-        if is_path && quoted.ends_with(".rs") && !root.join(quoted).is_file() {
-            let name = path.strip_prefix(root).unwrap_or(path).display();
-            faults.push(format!("{name}: names {quoted}, which is not there"));
         }
     }
 }

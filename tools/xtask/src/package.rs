@@ -124,7 +124,7 @@ fn tarball(root: &Path, tree: &Path, out: &Path, effort: Effort) -> Result<PathB
     let path = out.join(format!("{name}.tar.gz"));
     let level = if effort == Effort::Shipped { "gzip -9n" } else { "gzip -1n" };
     let extras = scratch()?;
-    put(&root.join("docs/guides/tarball.md"), &extras.path().join("INSTALL.md"), 0o644)?;
+    put(&root.join("packaging/INSTALL.md"), &extras.path().join("INSTALL.md"), 0o644)?;
     let recipe = fs::read_to_string(root.join("packaging/Containerfile"))?;
     let compiling = recipe.split("\n\n").find(|stage| stage.starts_with("FROM ${RUST}"));
     let compiling = compiling.context("the Containerfile has no stage that compiles")?;

@@ -31,7 +31,7 @@ use std::path::PathBuf;
 pub(crate) use access::Access;
 pub(crate) use alarm::{Alarm, Notify};
 use api::Token;
-pub(crate) use at::{At, default_dir};
+pub(crate) use at::{At, Query, default_dir};
 pub(crate) use audit::{Audit, Events};
 pub(crate) use backup::Backup;
 use clap::{Args, Parser, Subcommand};
@@ -58,10 +58,11 @@ use crate::shape::ShapeArgs;
 #[command(
     name = "pollux",
     version = env!("CARGO_PKG_VERSION"),
-    about = "A highly available, Redis-compatible in-memory database",
+    about = "A managed Redis service that you run yourself",
     mut_subcommands = value::with_negative_numbers,
     after_help = "Start here:\n  pollux up                 everything on this machine, endpoint 127.0.0.1:6379\n  \
-                  redis-cli set k v         any Redis client works\n  pollux status             what runs, and what is wrong"
+                  redis-cli set k v         any Redis client works\n  pollux status             what runs, and what is wrong\n  \
+                  pollux help first-hour    a tutorial"
 )]
 pub(crate) struct Cli {
     #[command(subcommand)]
@@ -82,12 +83,12 @@ pub(crate) enum Command {
     /// Make, list, test, export and delete backups; set when they are made and how long they are kept
     #[command(subcommand)]
     Backup(Backup),
-    /// Restore data as it was at any second: as a new instance, in place, or some keys only
+    /// Point-in-time recovery to any second: as a new instance, in place, or some keys only
     Restore(Recover),
     /// List, follow and cancel work that takes a while: restores, backups, scalings, drains
     #[command(subcommand)]
     Operation(Operation),
-    /// Move from a running Redis, Valkey or Redis Cluster to an instance, with a way back
+    /// Move from a running Redis, Valkey or Redis Cluster to an instance, with a rollback
     #[command(subcommand)]
     Migrate(migrate::Migrate),
     /// List and change specifications: sizes and limits for instances, under a name
@@ -99,7 +100,7 @@ pub(crate) enum Command {
     /// List zones; move masters to their standby zone, and back
     #[command(subcommand)]
     Zone(zone::ZoneCommand),
-    /// Share an instance between regions that all take writes
+    /// Share an instance between regions that all take writes (active-active)
     #[command(subcommand)]
     Global(global::GlobalCommand),
     /// Change all hosts to a new version while clients are served, or go back
@@ -125,10 +126,10 @@ pub(crate) enum Command {
     Access(Access),
     /// Show who changed what, when and from where
     Audit(Audit),
-    /// Show when certificates of the cluster expire; replace its authority
+    /// Show when certificates of the cluster expire; replace its CA
     #[command(subcommand)]
     Trust(Trust),
-    /// Read the log of a node: list, verify and dump it; prune it
+    /// Read the log of writes of a node: list, verify and dump it; prune it
     #[command(subcommand)]
     Log(Log),
     /// Join a cluster with this host, and run its agent (started by `up` on the first host)
@@ -255,7 +256,7 @@ pub(crate) struct Up {
 )]
 pub(crate) struct Server {
     /// A file in the form of redis.conf, then parameters: --port, --bind, --dir, --appendfsync, --maxclients,
-    /// --requirepass, --maxmemory, --maxmemory-policy, --databases, ... (docs/reference/settings.md)
+    /// --requirepass, --maxmemory, --maxmemory-policy, --databases, ... (`pollux help settings`)
     #[arg(
         value_name = "CONFIG-FILE | --NAME VALUE",
         trailing_var_arg = true,
@@ -272,10 +273,7 @@ pub(crate) struct Status {
     /// Name of an instance [default: everything]
     pub(crate) name: Option<String>,
     #[command(flatten)]
-    pub(crate) at: At,
-    /// Print the status as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
+    pub(crate) at: Query,
 }
 
 #[derive(Debug, Subcommand)]
@@ -285,10 +283,7 @@ pub(crate) enum Trust {
                             Certificates are renewed automatically, after half of their lifetime.")]
     Status {
         #[command(flatten)]
-        at: At,
-        /// Print one JSON object
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Replace the authority of the cluster, and with it all certificates; no connection is cut
     #[command(after_help = "Example:\n  pollux trust rotate\n\n\
@@ -399,10 +394,7 @@ pub(crate) enum Servers {
     #[command(after_help = "Example:\n  pollux config list")]
     List {
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Remove a config server from the cluster, whether it runs or not
     #[command(

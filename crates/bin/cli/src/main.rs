@@ -6,6 +6,7 @@ mod authority;
 mod child;
 mod config_server;
 mod dns;
+mod help;
 mod host;
 mod init;
 mod launch;
@@ -31,13 +32,13 @@ mod up;
 
 use std::ffi::OsString;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use allocator as _;
 use anyhow::Result;
 use args::{Cli, Command};
-use clap::Parser;
+use clap::{ArgMatches, FromArgMatches as _};
 use tracing_subscriber::fmt::MakeWriter;
 
 /// Exit code when what was asked for did not happen.
@@ -78,13 +79,31 @@ fn exit_code(error: &anyhow::Error) -> u8 {
 fn do_as_told(arguments: &[OsString]) -> Result<()> {
     let words: Vec<String> =
         arguments.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    match words.split_first() {
-        Some((program, words)) if server::is_asked_for_by_name(program) => server::run(words),
-        _ => match Cli::try_parse_from(arguments) {
-            Ok(cli) => run(cli.command),
-            Err(error) => secrets::without_secrets(error, arguments).exit(),
-        },
+    match words.as_slice() {
+        [program, words @ ..] if server::is_asked_for_by_name(program) => {
+            return server::run(words);
+        }
+        [_, help, name]
+            if help == "help"
+                && let Some(text) = help::topic(name) =>
+        {
+            out::say(text);
+            return Ok(());
+        }
+        _ => {}
     }
+    let parsed = help::command().try_get_matches_from(arguments);
+    match parsed.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
+        Ok((cli, matches)) => run(cli.command, &named_directory(&matches)),
+        Err(error) => secrets::without_secrets(error, arguments).exit(),
+    }
+}
+
+/// The `--dir` of the innermost subcommand that has this option.
+fn named_directory(matches: &ArgMatches) -> PathBuf {
+    let levels = std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1));
+    let named = levels.filter_map(|level| level.try_get_one::<PathBuf>("dir").ok()?).last();
+    named.cloned().unwrap_or_else(args::default_dir)
 }
 
 /// The directory that the command writes into. `pollux server` finds its directory in its configuration.
@@ -104,7 +123,7 @@ fn written_directory(command: &Command) -> Option<&Path> {
     })
 }
 
-fn run(command: Command) -> Result<()> {
+fn run(command: Command, dir: &Path) -> Result<()> {
     if let Some(dir) = written_directory(&command) {
         ownership::enter(dir)?;
     }
@@ -113,31 +132,31 @@ fn run(command: Command) -> Result<()> {
             log_to_stderr("warn");
             block_on(up::run(args))
         }
-        Command::Status(args) => block_on(operate::status(&args)),
-        Command::Health(args) => block_on(operate::health(&args)),
-        Command::Instance(command) => block_on(operate::instance(command)),
-        Command::Backup(command) => block_on(operate::backup(command)),
-        Command::Restore(args) => block_on(operate::restore(&args)),
-        Command::Operation(command) => block_on(operate::operation(command)),
-        Command::Migrate(command) => block_on(operate::migrate(command)),
-        Command::Spec(command) => block_on(operate::spec(command)),
+        Command::Status(args) => ask(dir, operate::status(&args)),
+        Command::Health(args) => ask(dir, operate::health(&args)),
+        Command::Instance(command) => ask(dir, operate::instance(command)),
+        Command::Backup(command) => ask(dir, operate::backup(command)),
+        Command::Restore(args) => ask(dir, operate::restore(&args)),
+        Command::Operation(command) => ask(dir, operate::operation(command)),
+        Command::Migrate(command) => ask(dir, operate::migrate(command)),
+        Command::Spec(command) => ask(dir, operate::spec(command)),
         Command::Host(args::HostCommand::Run(args)) => {
             log_to_stderr("warn");
             block_on(host::run(args))
         }
-        Command::Host(args::HostCommand::Manage(command)) => block_on(operate::host(command)),
-        Command::Zone(command) => block_on(operate::zone(command)),
-        Command::Global(command) => block_on(operate::global(command)),
-        Command::Upgrade(args) => block_on(operate::upgrade(&args)),
-        Command::Drill(command) => block_on(operate::drill(command)),
-        Command::Events(args) => block_on(operate::events(&args)),
-        Command::Top(args) => block_on(operate::top(args)),
-        Command::Alarm(command) => block_on(operate::alarm(command)),
-        Command::Notify(command) => block_on(operate::notify(command)),
-        Command::User(command) => block_on(operate::user(command)),
-        Command::Access(command) => block_on(operate::access(command)),
-        Command::Audit(args) => block_on(operate::audit(args)),
-        Command::Trust(command) => block_on(operate::trust(command)),
+        Command::Host(args::HostCommand::Manage(command)) => ask(dir, operate::host(command)),
+        Command::Zone(command) => ask(dir, operate::zone(command)),
+        Command::Global(command) => ask(dir, operate::global(command)),
+        Command::Upgrade(args) => ask(dir, operate::upgrade(&args)),
+        Command::Drill(command) => ask(dir, operate::drill(command)),
+        Command::Events(args) => ask(dir, operate::events(&args)),
+        Command::Top(args) => ask(dir, operate::top(args)),
+        Command::Alarm(command) => ask(dir, operate::alarm(command)),
+        Command::Notify(command) => ask(dir, operate::notify(command)),
+        Command::User(command) => ask(dir, operate::user(command)),
+        Command::Access(command) => ask(dir, operate::access(command)),
+        Command::Audit(args) => ask(dir, operate::audit(args)),
+        Command::Trust(command) => ask(dir, operate::trust(command)),
         Command::Log(command) => log::run(command),
         Command::Agent(args) => {
             log_to_stderr("info");
@@ -145,7 +164,7 @@ fn run(command: Command) -> Result<()> {
             launch::service(&args.dir, "agent", &args.detach, serve)
         }
         Command::Config(args::Config { command: Some(command), .. }) => {
-            block_on(operate::config(command))
+            ask(dir, operate::config(command))
         }
         Command::Config(args) => {
             log_to_stderr("info,openraft=error");
@@ -180,6 +199,11 @@ fn run(command: Command) -> Result<()> {
         Command::Completion { shell } => manual::completion(shell),
         Command::Manual { dir } => manual::pages(&dir),
     }
+}
+
+/// Runs a command of the operator against the cluster in `dir`. A failed request gets its advice here.
+fn ask(dir: &Path, command: impl Future<Output = Result<()>>) -> Result<()> {
+    block_on(command).map_err(|error| operate::with_advice(dir, error))
 }
 
 /// The control plane's runtime; data nodes have their own loop.

@@ -32,6 +32,11 @@ pub(crate) fn say_json(value: &impl Serialize) {
     write_line(io::stdout().lock(), text.expect("the contract's types always have a JSON form"));
 }
 
+/// Writes `value` for a program, or else `text` for a user.
+pub(crate) fn show(json: bool, value: &impl Serialize, text: impl std::fmt::Display) {
+    if json { say_json(value) } else { say(text) }
+}
+
 /// Writes one line to standard error.
 pub(crate) fn say_error(line: impl std::fmt::Display) {
     write_line(io::stderr().lock(), line);

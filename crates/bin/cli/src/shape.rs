@@ -93,7 +93,7 @@ pub(crate) fn edition(text: &str) -> Result<Edition, String> {
 pub(crate) fn without_effect<'n>(names: impl Iterator<Item = &'n str>) -> Option<String> {
     let names: Vec<&str> = names.filter(|name| is_without_effect(name)).collect();
     let names = (!names.is_empty()).then(|| names.join(", "))?;
-    Some(format!("no effect on an instance: {names} (docs/reference/settings.md says why)"))
+    Some(format!("no effect on an instance: {names} (`pollux help settings` says why)"))
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (Regions, Excludes, KeyGroups, "regions exchange keys by their plain slots"),
     (Regions, Excludes, Migration, "other regions would write keys that the migration copies"),
     (Scaling, Excludes, EditionChange, "only an instance with one shard can change its edition"),
-    (Migration, Excludes, RestoreInPlace, "the migration would copy the restored keys to the old server"),
+    (Migration, Excludes, RestoreInPlace, "the migration would copy the restored keys to the source"),
     (Migration, Refuses, KeyGroups, "keys must stay in their shards while they are copied"),
     (Scaling, Refuses, Regions, "each slot must stay in its shard while it becomes global"),
     (Import, Refuses, Regions, "only the other server may write"),

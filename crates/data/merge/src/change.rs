@@ -12,6 +12,16 @@
 //! | stream | the 16 bytes of an ID | the entry's fields and values, as a list |
 //! | stream | empty | empty. It says that the stream exists, also without entries |
 //! | stream | 17 zero bytes and the name of a consumer group | empty. It says that the group exists |
+//!
+//! - **Elements.** The latest stamp wins. DEL, a flush and a write of another type are a floor under all elements of the key.
+//!   Expiry and eviction are floors at the newest write that they have seen.
+//! - **Counters.** A region adds its increments to a *run*, and sends the total of the run. A SET or a removal names the totals
+//!   that it has seen. A run that began below its horizon and is not named is already part of the replaced value.
+//! - **HyperLogLogs.** PFADD sends the registers that it raises. The value is the latest write, raised by all later changes.
+//! - **Lists.** A push gives its elements positions by its stamp. A removal names a newer element by that position, and an older
+//!   element by its index at the horizon. So elements at rest need no IDs.
+//! - **Consumer groups.** An entry is *open* or *done* for each group, by the latest of: the entry, an ack, a CREATE or SETID that
+//!   had seen the entry. Acks name entries, because a position would skip entries that are still on their way.
 
 use std::borrow::Cow;
 use std::ops::Range;

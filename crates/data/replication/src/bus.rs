@@ -1,11 +1,14 @@
 //! Links from this node to the other nodes of the instance: they take what is published here, and questions to several nodes at
-//! once. Who gets what, and what goes over the links: `docs/internals/design/cluster.md`.
+//! once. Who gets which message: `docs/internals/design/cluster.md`.
 //!
 //! ```text
 //!   executor --[ Mail ]--> bus thread --link--> node address of each node that is to hear something
 //!      ^                       |
 //!      '-------- Wake ---------'    all nodes know that clients listen here; a question is answered
 //! ```
+//!
+//! A link carries `POLLUX LISTENS` once a second, `POLLUX PUBLISH`, and the questions for a cut. A node that is silent for 10 s gets
+//! a new link, and only the newest link from a node counts. Up to 32 MiB wait for each node.
 //!
 //! Invariants
 //! - The executor never waits here. What a node does not take in time is dropped, and counted.

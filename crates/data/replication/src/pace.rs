@@ -3,6 +3,15 @@
 //! Each read wakes four threads in two processes, which costs more than the few ops of a small turn.
 //! The master still sends at once. As far as TCP's window reaches, records wait in the replica's socket, and outlive the master there.
 //! A pause ends when [`GATHERED_BYTES`] have come, so a master can end a pause with padding.
+//!
+//! | within the last 10 s at the master | longest pause | acknowledgements |
+//! |---|---|---|
+//! | `sync` or `strict`; a WAIT, a transaction over shards or a switchover has waited | none | at once |
+//! | a slot move or a channel has asked for the replicas | 5 ms | at once |
+//! | nothing has waited | 50 ms | every 40 to 100 ms |
+//!
+//! A burst beyond TCP's window waits at the master. So the loss of its host just then can cost the writes of 2 to 20 ms more,
+//! and of up to 40 ms before Linux 6.15.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

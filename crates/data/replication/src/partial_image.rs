@@ -7,6 +7,10 @@
 //!   incoming-<n>.tmp                           a [`ReceivedImage`]: the executor makes it a checkpoint, or removes it
 //! ```
 //!
+//! The next `SYNC` names the position and the length of the snapshot, and the count and CRC-32C of the bytes that are here.
+//! The master continues only a file with the same first bytes, because a second checkpoint at the same op is another file.
+//! A snapshot that does not load is named in the next request (`NOT <position>`), and is not sent again.
+//!
 //! Invariants
 //! - Only the bytes that the checksum covers count. Bytes after them are received again.
 //! - Only the link that holds the flock writes or removes a file.

@@ -5,6 +5,16 @@
 //!   replica    connecting -> waiting -> walking -> receiving -> verifying -> loading -> catching-up -> following
 //! ```
 //!
+//! | stage | counter | after `full-sync-stall-seconds` without progress |
+//! |---|---|---|
+//! | waiting | bytes sent to the replicas before this replica | dial again, at the end of the queue |
+//! | walking | keys visited | dial again; the walk goes on for other replicas |
+//! | sending, receiving | bytes | dial again, and continue after the bytes that have arrived |
+//! | loading | bytes loaded | keep the old data, and ask for a new snapshot |
+//! | catching-up | ops received | dial again, for a partial sync |
+//!
+//! Silence also ends a link: 3 s without a heartbeat of the master, or 10 s without an acknowledgement of the replica.
+//!
 //! Invariant: every stage has a counter, by which a [`StallDetector`] notices that it makes no progress.
 
 use std::collections::BTreeMap;

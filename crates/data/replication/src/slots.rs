@@ -1,4 +1,4 @@
-//! The link by which a master copies slots from the master of another shard. What goes over it: `docs/internals/design/slot-moves.md`.
+//! The link by which a master copies slots from the master of another shard.
 //!
 //! ```text
 //!   > POLLUX HELLO ...                              as every node
@@ -11,6 +11,21 @@
 //! ```
 //!
 //! [`OwnerCheck`] is the question that comes before a shard deletes its copy of slots: `POLLUX SERVES <slots>`.
+//!
+//! Frames follow, as between a master and a replica:
+//!
+//! | frame | holds |
+//! |---|---|
+//! | records | the keys of the snapshot, large values in parts; then the log of these slots. After `COMPARE` also a `DigestBegin` and a `DigestEnd`, which are in no log |
+//! | heartbeat | everything up to this op was sent. The first heartbeat ends the snapshot |
+//! | waiting | the slots are fenced since op `place`, with `total` keys; 0: no fence. It comes before any record that reaches that op |
+//!
+//! Times are those of the giver, and the taker shifts them so that each key keeps its TTL. `time` is the giver's time, and `lead`
+//! says how far that time is ahead of its host's clock. If the hosts' clocks agree within 100 ms and a round trip, only the leads
+//! count. Otherwise the measured difference counts, so a key expires at most one round trip late, and never early.
+//!
+//! FLUSHALL, FLUSHDB and SWAPDB apply to the moving slots alone. They reach the two shards at different moments, so the taker
+//! reports no progress while one shard is ahead, for 10 s at most.
 //!
 //! Invariants
 //! - The queue is bounded: a slow executor slows the socket, and no memory grows.

@@ -8,10 +8,10 @@
 //! Eviction asks how much memory waits here. Each value is estimated when it comes. Of the value that the thread is freeing, what is
 //! free already does not count, so the sum stays right while one value takes seconds.
 //!
-//! The store only sends; whoever owns the thread (the kernel) receives and drops. Without a
+//! The store only sends; whoever owns the thread (the node) receives and drops. Without a
 //! thread (tests, tools) everything is dropped at once.
 //!
-//! `docs/internals/design/freeing.md` says for every command, and for whatever else lets go of much, where it is freed.
+//! The tests `freeing` of `node` check for each command how much the executor frees itself.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;

@@ -68,8 +68,8 @@ impl HealthWord {
 impl std::fmt::Display for HealthWord {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            HealthWord::Well => "well",
-            HealthWord::Look => "serves, but a person should look",
+            HealthWord::Well => "healthy",
+            HealthWord::Look => "serves, but needs attention",
             HealthWord::Down => "does not serve",
         })
     }

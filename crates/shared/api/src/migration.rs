@@ -1,4 +1,4 @@
-//! Migrations: an instance takes over the keys of an old server, and keeps that server up to date after the cutover.
+//! Migrations: an instance takes over the keys of a source, and keeps that server up to date after the cutover.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CreateInstance, Ending, KeyFilter, NodeAccess, Source, TargetNode};
 
-/// The most addresses of an old server.
+/// The most addresses of a source.
 pub const ADDRESSES_COUNT_MAX: usize = 16;
 /// The longest check before a migration, ms.
 pub const SURVEY_MS_MAX: u64 = 120_000;
@@ -18,7 +18,7 @@ pub const SURVEY_MS_MAX: u64 = 120_000;
 const EXAMPLES_COUNT_MAX: usize = 100;
 /// The longest name of a file or of a master, and the most that a report shows of a key.
 const NAME_BYTES_MAX: usize = 512;
-/// Begins the error for a user or a password that the old server does not accept.
+/// Begins the error for a user or a password that the source does not accept.
 pub const LOGIN_REFUSED: &str = "the server refuses the login";
 /// These texts begin the notes about failed keys that `skip_unknown_types` would leave out.
 pub const LACKS_TYPE: &str = "Pollux lacks the type";
@@ -60,14 +60,14 @@ impl OldServer {
         let split = address.rsplit_once(':').filter(|_| !address.contains(['@', '/']));
         let split = split
             .and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
-        split.ok_or_else(|| "an address of the old server is written host:port".to_owned())
+        split.ok_or_else(|| "an address of the source is written host:port".to_owned())
     }
 
     pub fn check(&self) -> Result<(), String> {
         if self.addresses.is_empty()
             || self.addresses.len().max(self.sentinels.len()) > ADDRESSES_COUNT_MAX
         {
-            return Err(format!("the old server has 1 to {ADDRESSES_COUNT_MAX} addresses"));
+            return Err(format!("the source has 1 to {ADDRESSES_COUNT_MAX} addresses"));
         }
         for address in self.addresses.iter().chain(&self.sentinels) {
             let (host, port) = OldServer::split(address)?;
@@ -148,7 +148,7 @@ pub struct StartMigration {
     pub create: Option<CreateInstance>,
     /// The instance may have keys that the filter selects. These keys are replaced or removed.
     pub replace: bool,
-    /// The users and settings of the old server are not taken over.
+    /// The users and settings of the source are not taken over.
     pub no_settings: bool,
     /// Start although the check finds obstacles.
     pub force: bool,
@@ -166,7 +166,7 @@ pub struct MigrationPlan {
     pub data_bytes: u64,
     /// Changes are learnt from keyspace events.
     pub events: bool,
-    /// What the copy will cost the old server.
+    /// What the copy will cost the source.
     #[serde(default)]
     pub costs: Vec<String>,
     /// The parameters and users that the instance takes over.
@@ -186,7 +186,7 @@ pub struct ChangeMigration {
     pub skip_unknown_types: Option<bool>,
 }
 
-/// Whether an error says that the old server will refuse each connection, until a user changes the login.
+/// Whether an error says that the source will refuse each connection, until a user changes the login.
 pub fn is_login_refused(why: &str) -> bool {
     why.contains(LOGIN_REFUSED) || why.contains("NOAUTH")
 }
@@ -197,7 +197,7 @@ pub struct SetMigrationLogin {
     pub from: MigrationLogin,
 }
 
-/// Another login for the old server of a running migration.
+/// Another login for the source of a running migration.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct MigrationLogin {
@@ -222,7 +222,7 @@ impl OldServer {
         let MigrationLogin { address, user, password, sentinel_password } = login.clone();
         let mut known = self.addresses.iter().chain(&self.sentinels);
         if address.is_some_and(|address| !known.any(|it| *it == address)) {
-            return Err(format!("only the login can change: the old server is {self}"));
+            return Err(format!("only the login can change: the source is {self}"));
         }
         let sentinel_password = sentinel_password.unwrap_or(self.sentinel_password.clone());
         let server = OldServer { user, password, sentinel_password, ..self.clone() };
@@ -241,11 +241,11 @@ pub struct VerifyMigration {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SwitchMigration {
-    /// For a cutover: the user has stopped the writers, so the old server is not told to refuse writes.
+    /// For a cutover: the user has stopped the writers, so the source is not told to refuse writes.
     pub writers_stopped: bool,
-    /// For a cutover with a filter: the old server may refuse writes to the other keys, too.
+    /// For a cutover with a filter: the source may refuse writes to the other keys, too.
     pub stop_all_writers: bool,
-    /// For a cutover: the migration ends, and nothing is written to the old server.
+    /// For a cutover: the migration ends, and nothing is written to the source.
     pub finish: bool,
     /// Switch although keys could not be copied, or were evicted.
     pub force: bool,
@@ -287,7 +287,7 @@ pub struct MigrationFinished {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MigrationStatus {
-    /// The old server, without credentials.
+    /// The source, without credentials.
     pub from: String,
     pub stage: MigrationStage,
     /// Stage and progress in one line.
@@ -305,20 +305,20 @@ pub struct MigrationStatus {
 pub enum MigrationStage {
     /// The instance gets its first copy.
     Copying,
-    /// The old server takes the writes, and the instance follows.
+    /// The source takes the writes, and the instance follows.
     Following,
     /// Neither side takes writes.
     Switching,
-    /// The instance takes the writes, and the old server follows.
+    /// The instance takes the writes, and the source follows.
     CutOver,
 }
 
 /// The report of the process that copies the keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct MigrationProgress {
-    /// The newest order for which the old server's fence is as ordered.
+    /// The newest order for which the source's fence is as ordered.
     pub fenced_order: u64,
-    /// Where a lifted fence may remain: on a replica of the old server, or in a configuration file.
+    /// Where a lifted fence may remain: on a replica of the source, or in a configuration file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence_warning: Option<String>,
     /// The order whose goal is reached, and the epochs of the instance's masters at that time.
@@ -434,11 +434,11 @@ pub struct MigrationOrder {
     pub ticket: String,
     pub server: OldServer,
     pub options: CopyOptions,
-    /// The keys go from the instance to the old server.
+    /// The keys go from the instance to the source.
     pub is_cut_over: bool,
     /// When the keys began to go in this direction.
     pub since: UnixMs,
-    /// Whether the old server must refuse writes. Absent: its setting is left alone.
+    /// Whether the source must refuse writes. Absent: its setting is left alone.
     pub fence: Option<bool>,
     /// The keys of the sending side when the copy was complete. Absent during the first copy.
     pub complete_keys: Option<u64>,
@@ -470,7 +470,7 @@ pub struct MigrationWork {
     pub import: Option<Ending>,
 }
 
-/// The facts that a worker has found about the old server and the instance.
+/// The facts that a worker has found about the source and the instance.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Survey {
     pub addresses: Vec<String>,
@@ -517,7 +517,7 @@ pub struct Survey {
     pub usage: Option<ServerUse>,
 }
 
-/// Who uses the old server, and what the migration may do there.
+/// Who uses the source, and what the migration may do there.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ServerUse {
     /// The connections whose last command was a read, by the client's host.

@@ -168,7 +168,7 @@ impl Drain {
         };
         if host.state == HostWord::Drained {
             return Ok(Progress::Done(format!(
-                "host {name} is empty; `pollux host remove {name}` takes it out of the cluster"
+                "host {name} is empty. To retire it, stop Pollux there, then run `pollux host remove {name}`"
             )));
         }
         let left = host.nodes.len() + host.retired.len() + host.proxies.len();

@@ -110,7 +110,7 @@ capabilities! {
     Search = "search", [Agent, Node, Proxy];
     /// The parameter `enable-bloom`, and Bloom filters in the log and in images.
     Bloom = "bloom", [Agent, Node, Proxy];
-    /// The Raft command that gives a migration another login for its old server.
+    /// The Raft command that gives a migration another login for its source.
     MigrationLogin = "migration-login", [];
     /// The Raft command for an event that has the time of its removal of keys.
     RemovalTime = "removal-time", [];

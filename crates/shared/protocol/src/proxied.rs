@@ -1,4 +1,32 @@
-//! Messages that make proxies and shards act as one server. `docs/internals/design/proxy-clients.md` shows the dialogues.
+//! Messages that make proxies and shards act as one server. `docs/internals/design/proxy-clients.md` gives the reasons.
+//!
+//! A link gets notes only after `POLLUX NOTES`, `JOIN` or `CONFIRM`.
+//!
+//! ```text
+//!   calls between proxies, relayed by a node
+//!   > POLLUX JOIN <clients> <paused> ...          once a second, at the three nodes with the lowest ids
+//!   < note "others"                               the sums of the other proxies, for INFO
+//!   > POLLUX ASK <tag> <proxy | *> <word> ...     the node sends the note "call": COMMAND, FIND, INVALIDATE or LOAD
+//!   > POLLUX ANSWER <number> <text>               from each called proxy
+//!   < note "answers"                              all texts, and whether a proxy is missing
+//!
+//!   the client of a command that the node has recorded
+//!   < note "caller" <ticket>                      after the reply
+//!   > POLLUX CALLER <ticket> <address> <name>
+//!
+//!   the handover of a subscriber
+//!   > POLLUX PARK <client>                        old proxy: the shard keeps the messages of this link
+//!   > POLLUX PARK, SUBSCRIBE ...                  successor: the shard drops the messages of the new link
+//!   > POLLUX RESUME <client>                      successor: the shard sends the kept messages, and closes the old link
+//!
+//!   a read at a replica
+//!   > POLLUX POSITION                             to the master, once in a turn: +5-120
+//!   > POLLUX READ 5-120 1000                      to a replica: reads need op 120, and data of the last 1000 ms
+//!   < -BEHIND or -LAGGING                         the replica does not wait; the proxy asks the master
+//! ```
+//!
+//! On a proxy's link, `-MOVED` and `-CLUSTERDOWN` mean that the command has not run. `SCAN cursor ACROSS SHARDS` stops at the first
+//! slot that the shard does not serve, so a proxy with old routes skips no slot. Its cursors have 62 bits, of which clients see 53.
 
 use std::fmt;
 

@@ -109,7 +109,7 @@ pub(crate) enum OutOfReach {
     )]
     Gap(Point, Point),
     #[error(
-        "the log in the archive has a hole: the ops between {} and {}, of {}, are missing, and no image follows. \
+        "the log in the archive has a hole: the ops between {} and {}, of {}, are missing, and no snapshot follows. \
          The newest state before the hole is that of --at {}",
         .0.position, .1.position, DateTime::of(.1.at_ms), DateTime::of(.0.at_ms)
     )]

@@ -127,7 +127,7 @@ fn plan<'l>(
 ) -> Result<Part<'l>, TransferError> {
     let refused = |why: String| Err(TransferError::Refused(why));
     let Some(route) = listing.route_of(backup) else {
-        return refused(format!("the image of backup {} is missing", backup.id));
+        return refused(format!("the snapshot of backup {} is missing", backup.id));
     };
     if !memory::has_room(route.image.as_ref().map_or(0, |image| image.note.memory_bytes)) {
         return refused("there is not enough memory on this host to restore the data".to_owned());

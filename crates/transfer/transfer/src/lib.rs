@@ -4,7 +4,7 @@
 //!   binlog/ of a node --Archiver--> Store --rebuild--> binlog/ of a new node
 //!                                     |----keys------> masters of a running instance
 //!                                     '----export----> dump.rdb
-//!   an old server <------migrate------> masters of a running instance
+//!   a source <------migrate------> masters of a running instance
 //!   pollux transfer (worker) --a process for each job--> pollux transfer --job
 //! ```
 //!

@@ -1,17 +1,22 @@
 //! Names of files in a store.
 //!
 //! ```text
-//!   <cluster>/<first shard of the instance>/instance.json
-//!   <cluster>/<first shard of the instance>/<shard>/shard.json
-//!                                                   image/<op>-<epoch>.rdb
-//!                                                         <op>-<epoch>.json
-//!                                                   log/<first op>-<last op>-<epoch>-<from>-<to>.lz4
-//!                                                   history/<epoch>.txt
-//!                                                   slots/<op>-<epoch>.txt
-//!                                                   backup/<id>.json, <id>.check.json
+//!   <cluster>/<timeline>/instance.json               names, edition, parameters, users, policy, allow-list
+//!   <cluster>/<timeline>/<shard>/
+//!       shard.json                                   when the archive was last in use, and where a short disk has cut it
+//!       image/<op>-<epoch>.rdb                       a checkpoint, byte for byte
+//!             <op>-<epoch>.json                      size, SHA-256 and time; written after the checkpoint
+//!       log/<first>-<last>-<epoch>-<from>-<to>.lz4   whole atomic groups, in an LZ4 frame
+//!       history/<epoch>.txt                          which ops each epoch wrote
+//!       slots/<op>-<epoch>.txt                       the slots of the shard from this op on
+//!       settings/<time>.json                         as instance.json, from this time on
+//!       backup/<id>.json, <id>.check.json            a manifest, written last; the result of its test
 //! ```
 //!
 //! OpIDs have 20 digits, so names sort by op. Times are unix ms.
+//!
+//! Only `instance.json`, `shard.json` and the results of tests change. If a bucket refuses to replace such a file, its new content
+//! goes into `<name>.revisions/<number>`. An encrypted store is the same tree below `encrypted-<ID of the key>/`.
 
 use std::fmt;
 use std::str::FromStr;

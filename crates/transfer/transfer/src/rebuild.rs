@@ -117,7 +117,7 @@ impl Rebuild<'_> {
         progress.expect(route.bytes());
         let mut directory = Directory::open(self.path, owner)?;
         if let Some(image) = &route.image {
-            progress.begin("copying the image");
+            progress.begin("copying the snapshot");
             self.copy_image(image)?;
             progress.add(image.note.sum.bytes);
             let mut history = History::default();

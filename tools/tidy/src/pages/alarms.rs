@@ -1,16 +1,12 @@
-//! The table of docs/reference/alarms.md: the alarms that are preset.
+//! The table of docs/reference/alarm-rules.md: the alarms that are preset.
 
 use planner::alarms::model::AlarmState;
 use planner::alarms::{RULES, setting};
 
-use super::Page;
-
-pub const PAGE: Page = Page {
-    path: "docs/reference/alarms.md",
-    begin: "<!-- The table is written by `cargo xtask alarm-table`. -->\n",
-    end: None,
-    tables: table,
-};
+#[test]
+fn the_page_is_current() {
+    super::check("reference/alarm-rules.md", &table());
+}
 
 fn table() -> String {
     let mut text =

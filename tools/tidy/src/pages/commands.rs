@@ -3,14 +3,11 @@
 use catalog::routing::{NO_CLUSTER, Routing, routing};
 use catalog::{COMMANDS, CommandSpec, Find, Group, NO_DEBUGGER};
 
-use super::Page;
+#[test]
+fn the_page_is_current() {
+    super::check("reference/commands.md", &tables());
+}
 
-pub const PAGE: Page = Page {
-    path: "docs/reference/commands.md",
-    begin: "<!-- The tables are written by `cargo xtask commands`. -->\n",
-    end: None,
-    tables,
-};
 const HEAD: &str = "| command | standalone | at a node | through a proxy |\n|---|---|---|---|\n";
 
 fn tables() -> String {

@@ -1,46 +1,34 @@
-//! Pages of the manual whose tables are generated.
+//! The generated parts of the manual. `UPDATE=1 ./test page_is_current` rewrites all of them.
+//!
+//! The pages of the command line, of REST, of conflicts and of combinations come from tests in the crates that know them.
 
-pub mod alarms;
-pub mod commands;
-pub mod monitoring;
+#[cfg(test)]
+mod alarms;
+#[cfg(test)]
+mod commands;
+#[cfg(test)]
+mod metrics;
+#[cfg(test)]
+mod settings;
+#[cfg(test)]
+mod summary;
 
 use std::fs;
-use std::path::Path;
 
-use anyhow::{Context as _, Result};
+/// Begins the line after which a page is generated. The text before that line is written by hand.
+pub(crate) const MARK: &str = "<!-- Generated";
 
-#[derive(Debug)]
-pub struct Page {
-    path: &'static str,
-    /// The tables stand between these lines, or after `begin` if there is no `end`. The rest is written by hand.
-    begin: &'static str,
-    end: Option<&'static str>,
-    tables: fn() -> String,
-}
-
-impl Page {
-    /// Replaces the tables in the file of the page.
-    pub fn write(&self, root: &Path) -> Result<()> {
-        let path = root.join(self.path);
-        let text = fs::read_to_string(&path).context(self.path)?;
-        fs::write(path, self.renewed(&text)?).context(self.path)
+/// Compares the generated part of `docs/NAME` with `generated`, or rewrites that part if `UPDATE` is set.
+///
+/// # Panics
+/// If the page is stale, or lacks its mark.
+pub fn check(name: &str, generated: &str) {
+    let path = crate::root().join("docs").join(name);
+    let page = fs::read_to_string(&path).expect("the page exists");
+    let (by_hand, _) = page.split_once(MARK).expect("the page marks its generated part");
+    let wanted = format!("{by_hand}{MARK} by `UPDATE=1 ./test page_is_current`. -->\n{generated}");
+    if std::env::var_os("UPDATE").is_some() {
+        return fs::write(path, wanted).expect("the page can be written");
     }
-
-    fn renewed(&self, text: &str) -> Result<String> {
-        let lost = || format!("{} has lost a line around its tables", self.path);
-        let (before, rest) = text.split_once(self.begin).with_context(lost)?;
-        let after = match self.end {
-            Some(end) => &rest[rest.find(end).with_context(lost)?..],
-            None => "",
-        };
-        Ok(format!("{before}{}{}{after}", self.begin, (self.tables)()))
-    }
-}
-
-#[test]
-fn the_pages_are_up_to_date() {
-    for page in [alarms::PAGE, commands::PAGE, monitoring::PAGE] {
-        let text = fs::read_to_string(crate::root().join(page.path)).unwrap();
-        assert!(text == page.renewed(&text).unwrap(), "{} is stale: {}", page.path, page.begin);
-    }
+    assert!(page == wanted, "docs/{name} is stale: run `UPDATE=1 ./test page_is_current`");
 }

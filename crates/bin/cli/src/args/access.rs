@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::at::At;
+use super::at::{At, Query};
 use super::value::number;
 
 #[derive(Debug, Subcommand)]
@@ -35,10 +35,7 @@ pub(crate) enum Access {
         /// Name of the instance
         name: String,
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Limit how much one address may do
     #[command(after_help = "Examples:\n  pollux access limit default --connections 100\n  \

@@ -3,7 +3,7 @@
 use api::{Severity, WebhookFormat};
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::at::At;
+use super::at::{At, Query};
 use super::value::{duration, seconds};
 
 /// Longest time that something must be so before an alarm is raised, seconds.
@@ -43,10 +43,7 @@ pub(crate) enum Alarm {
         #[arg(default_value = "no-master")]
         rule: String,
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Send no messages about some alarms for a while. They are still shown
     #[command(
@@ -74,7 +71,7 @@ pub(crate) struct SetAlarm {
     /// Name of the alarm
     pub(crate) rule: String,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// Value from which on the alarm is raised, in the unit that `pollux alarm list --rules` shows
     #[arg(long, value_name = "N", value_parser = threshold, group = "change")]
     pub(crate) threshold: Option<f64>,
@@ -96,15 +93,12 @@ pub(crate) struct SetAlarm {
     /// Reset the alarm to its defaults, before other options are applied
     #[arg(long, group = "change")]
     pub(crate) default: bool,
-    /// Print the rule as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct SilenceAlarms {
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// Only this alarm
     #[arg(long, value_name = "RULE")]
     pub(crate) rule: Option<String>,
@@ -117,9 +111,6 @@ pub(crate) struct SilenceAlarms {
     /// The reason, for other users
     #[arg(long, value_name = "TEXT")]
     pub(crate) why: Option<String>,
-    /// Print the silence as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -140,7 +131,7 @@ pub(crate) enum Notify {
         /// URL or address; `-`: the first line of standard input
         to: String,
         #[command(flatten)]
-        at: At,
+        at: Query,
         /// Only alarms of at least this severity: info, warning or critical
         #[arg(long, value_name = "SEVERITY", default_value = "info")]
         severity: Severity,
@@ -158,18 +149,12 @@ pub(crate) enum Notify {
         /// --header-file FILE
         #[arg(long, value_name = "HEADER")]
         header: Vec<String>,
-        /// Print the contact as JSON
-        #[arg(long)]
-        json: bool,
     },
     /// List the contacts, and whether the latest message to each has arrived
     #[command(after_help = "Examples:\n  pollux notify list\n  pollux notify list --json")]
     List {
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Remove a contact: it gets no more alarms
     #[command(after_help = "Example:\n  pollux notify remove 2")]

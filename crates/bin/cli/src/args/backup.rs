@@ -6,7 +6,7 @@ use base::ShardId;
 use base::duration::parse_seconds;
 use clap::{Args, Subcommand};
 
-use super::at::At;
+use super::at::Query;
 use super::value::size;
 
 #[derive(Debug, Subcommand)]
@@ -19,7 +19,7 @@ pub(crate) enum Backup {
                             pollux backup policy shop --encrypt-key-file /etc/pollux.key\n  \
                             pollux backup policy cache --schedule off --recovery-window off\n\n\
                             The schedule has the five fields of crontab, in UTC: minute, hour, day, month, day of the week. Credentials of \
-                            a store come from the environment of each agent or from a file: see docs/guides/backup.md.")]
+                            a store come from the environment of each agent or from a file: see `pollux help stores`.")]
     Policy(Policy),
     /// Make a backup of an instance now
     #[command(after_help = "Example:\n  pollux backup create shop\n\n\
@@ -28,10 +28,7 @@ pub(crate) enum Backup {
         /// Name of the instance
         name: String,
         #[command(flatten)]
-        at: At,
-        /// Print the backup as JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// List the backups, the latest first, with the results of their tests
     #[command(after_help = "Examples:\n  pollux backup list\n  pollux backup list shop --json\n  \
@@ -41,16 +38,13 @@ pub(crate) enum Backup {
         /// Name of an instance [default: all]
         name: Option<String>,
         #[command(flatten)]
-        at: At,
+        at: Query,
         /// List the backups in this store instead, for example of a cluster that is lost
         #[arg(long, value_name = "STORE")]
         store: Option<String>,
         /// The file on the hosts with the key of that store
         #[arg(long, value_name = "FILE", requires = "store")]
         encrypt_key_file: Option<PathBuf>,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
     },
     /// Show a backup: time, size, shards, store, and whether it passed its test
     #[command(after_help = "Example:\n  pollux backup show shop-20261221-0300")]
@@ -82,10 +76,7 @@ pub(crate) struct One {
     /// ID of the backup: see `pollux backup list`
     pub(crate) id: String,
     #[command(flatten)]
-    pub(crate) at: At,
-    /// Print JSON
-    #[arg(long)]
-    pub(crate) json: bool,
+    pub(crate) at: Query,
 }
 
 #[derive(Debug, Args)]
@@ -93,7 +84,7 @@ pub(crate) struct Policy {
     /// Name of the instance
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// Where backups are stored: a directory on each host, `shared:DIR` if all hosts see the same one, s3://BUCKET/PREFIX, gs://... or
     /// az://...; `own`: `backups` in the directory of each host
     #[arg(long, value_name = "STORE")]
@@ -116,9 +107,6 @@ pub(crate) struct Policy {
     /// Space that all of this may take in the store: 50gb; 0: no limit
     #[arg(long, value_name = "SIZE", value_parser = size)]
     pub(crate) space_max: Option<u64>,
-    /// Print JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 fn span(text: &str) -> Result<u64, String> {

@@ -57,7 +57,7 @@ fn every_documented_command_is_understood() {
     let gateways = vec!["10.0.0.1:7380".to_owned()];
     fs::write(&token, api::GlobalToken { name: "orders".to_owned(), access, gateways }.to_string())
         .unwrap();
-    let folders = ["start", "guides", "reference"].map(|name| root.join("docs").join(name));
+    let folders = ["start", "guides"].map(|name| root.join("docs").join(name));
     let pages = folders.iter().flat_map(fs::read_dir).flatten().map(|page| page.unwrap().path());
     let mut count = 0;
     for page in pages.chain([root.join("README.md")]) {

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use planner::drills::{SECONDS_MAX, SECONDS_MIN};
 
-use super::at::At;
+use super::at::Query;
 use super::value::duration;
 
 #[derive(Debug, Subcommand)]
@@ -40,7 +40,7 @@ pub(crate) struct Target {
     /// Name of the instance
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// Do not ask for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
@@ -50,9 +50,6 @@ pub(crate) struct Target {
     /// Password of the user, if the instance needs one. Safer: the first line of a file, with --password-file FILE
     #[arg(long, value_name = "PASSWORD")]
     pub(crate) password: Option<String>,
-    /// Print the report as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 #[derive(Clone, Copy, Debug, Args)]

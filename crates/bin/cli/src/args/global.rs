@@ -3,7 +3,7 @@
 use api::{GlobalToken, OldKeys};
 use clap::{Args, Subcommand};
 
-use super::at::At;
+use super::at::Query;
 use super::value::{name, number, size};
 
 #[derive(Debug, Subcommand)]
@@ -85,10 +85,7 @@ pub(crate) enum GlobalCommand {
 #[derive(Debug, Args)]
 pub(crate) struct Common {
     #[command(flatten)]
-    pub(crate) at: At,
-    /// Print JSON
-    #[arg(long)]
-    pub(crate) json: bool,
+    pub(crate) at: Query,
 }
 
 #[derive(Debug, Args)]

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::at::{At, default_dir};
+use super::at::{At, Query, default_dir};
 use super::value::{name, number, own_address, port_range, seconds};
 
 #[derive(Debug, Subcommand)]
@@ -89,25 +89,19 @@ pub(crate) enum Host {
     )]
     Invite {
         #[command(flatten)]
-        at: At,
+        at: Query,
         /// How long the token is valid: 90s, 30m, 1h, 7d
         #[arg(long, default_value = "1h", value_name = "TIME", value_parser = seconds)]
         expires: u64,
         /// How many hosts and config servers may join with it [default: 10]
         #[arg(long, value_name = "N", value_parser = number::<u32>(1..=1024, 10))]
         hosts: Option<u32>,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
     },
     /// List the tokens that are valid, and the hosts that joined with them
     #[command(after_help = "Example:\n  pollux host invitations")]
     Invitations {
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Withdraw a token, so that no host can join with it any more
     #[command(after_help = "Example:\n  pollux host uninvite 5f0c7a11")]
@@ -121,10 +115,7 @@ pub(crate) enum Host {
     #[command(after_help = "Example:\n  pollux host list")]
     List {
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Empty a host: its masters hand over without loss, and its replicas are replaced by new ones on other hosts
     #[command(after_help = "Examples:\n  pollux host drain b\n  pollux host drain b --no-wait\n\n\

@@ -7,7 +7,7 @@ use base::endpoint::VIP;
 use base::{Durability, NodeId};
 use clap::{Args, Subcommand};
 
-use super::at::At;
+use super::at::{At, Query};
 use super::value::{address, keyword, name, number, on_or_off, port, timeout};
 use crate::moment::Moment;
 use crate::shape::{ShapeArgs, edition};
@@ -18,13 +18,10 @@ pub(crate) enum Instance {
     #[command(after_help = "Examples:\n  pollux instance list\n  pollux instance list --deleted")]
     List {
         #[command(flatten)]
-        at: At,
+        at: Query,
         /// List deleted instances that can come back
         #[arg(long)]
         deleted: bool,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
     },
     /// Create an instance
     #[command(after_help = "Examples:\n  pollux instance create cache --port 6400\n  \
@@ -40,7 +37,7 @@ pub(crate) enum Instance {
     /// Let an instance replace the server that it follows, without losing a write
     #[command(
         after_help = "Examples:\n  pollux instance cutover shop\n  pollux instance cutover shop --writers-stopped\n\n\
-                      The old server refuses writes from then on. If the cutover fails, it accepts them again, and the \
+                      The source refuses writes from then on. If the cutover fails, it accepts them again, and the \
                       instance goes on following it."
     )]
     Cutover(Cutover),
@@ -90,7 +87,7 @@ pub(crate) enum Instance {
                             strict: at least two nodes. Without replicas, the master refuses writes."
     )]
     Set(Set),
-    /// Give an instance of the cluster edition more or fewer shards, proxies and replicas, while clients work
+    /// Change the number of replicas while clients work; in the cluster edition also of shards and proxies
     #[command(after_help = "Examples:\n  pollux instance scale big --shards 5\n  \
                             pollux instance scale big --shards 5 --dry-run\n  \
                             pollux instance scale big --proxies 4 --replicas 2\n\n\
@@ -105,10 +102,7 @@ pub(crate) enum Instance {
         /// Name of the instance
         name: String,
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Suggest settings from the measurements of the last day, each with its reason and its command
     #[command(after_help = "Example:\n  pollux instance advise default\n\n\
@@ -117,10 +111,7 @@ pub(crate) enum Instance {
         /// Name of the instance
         name: String,
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Add, change and remove users of an instance
     #[command(subcommand)]
@@ -152,7 +143,7 @@ pub(crate) struct Set {
     #[arg(value_name = "NAME=VALUE", value_parser = parameter, group = "change")]
     pub(crate) params: Vec<(String, String)>,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// Reset this parameter to its default; may be given several times
     #[arg(long, value_name = "NAME", group = "change")]
     pub(crate) unset: Vec<String>,
@@ -203,9 +194,6 @@ pub(crate) struct Set {
     /// Go on although the data does not fit, and do not ask. Keys may be evicted
     #[arg(long)]
     pub(crate) force: bool,
-    /// Print the status of the instance as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 impl Set {
@@ -304,10 +292,7 @@ pub(crate) enum User {
         /// Name of the instance
         name: String,
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
 }
 
@@ -316,13 +301,10 @@ pub(crate) struct TopKeys {
     /// Name of the instance
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// Keys in each list, 1 to 100
     #[arg(long, default_value_t = 10, value_name = "N", value_parser = number::<u16>(1..=100, 20))]
     pub(crate) limit: u16,
-    /// Print JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -330,13 +312,10 @@ pub(crate) struct Verify {
     /// Name of the instance
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// How long the comparison may take: seconds, or a duration such as 2h
     #[arg(long, default_value_t = 3600, value_name = "SECONDS", value_parser = timeout(1..=604_800, 3600))]
     pub(crate) timeout: u64,
-    /// Print the outcome as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -427,16 +406,13 @@ pub(crate) struct Undelete {
     /// Name that the instance had. If there were several, the one that was deleted last comes back
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// Another name, if its own is taken
     #[arg(long = "as", value_name = "NEW")]
     pub(crate) new_name: Option<String>,
     /// Another port for the endpoint
     #[arg(long, value_parser = port)]
     pub(crate) port: Option<u16>,
-    /// Print JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -444,7 +420,7 @@ pub(crate) struct Erase {
     /// Name that the instance had
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// Look into this store too, besides those that instances use
     #[arg(long, value_name = "STORE")]
     pub(crate) store: Option<String>,
@@ -454,9 +430,6 @@ pub(crate) struct Erase {
     /// Confirm that nothing can bring the data back
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Print JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -489,22 +462,19 @@ pub(crate) struct Cutover {
     /// Name of the instance
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
-    /// The old server gets no writes any more, so it need not refuse them
+    pub(crate) at: Query,
+    /// The source gets no writes any more, so it need not refuse them
     #[arg(long)]
     pub(crate) writers_stopped: bool,
-    /// The old server is gone for good, and no replica took its place: accept writes with the data that has arrived
+    /// The source is gone for good, and no replica took its place: accept writes with the data that has arrived
     #[arg(long, conflicts_with = "writers_stopped")]
     pub(crate) source_lost: bool,
-    /// Cut over although the data is above maxmemory, or values differ from those of the old server
+    /// Cut over although the data is above maxmemory, or values differ from those of the source
     #[arg(long)]
     pub(crate) force: bool,
     /// How long the last writes may take to arrive, in seconds
     #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = timeout(1..=3600, 30))]
     pub(crate) timeout: u64,
-    /// Print the outcome as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -512,7 +482,7 @@ pub(crate) struct Failover {
     /// Name of the instance
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// The node that should become master [default: the best replica]
     #[arg(long, value_name = "NODE", value_parser = node)]
     pub(crate) target: Option<NodeId>,
@@ -522,9 +492,6 @@ pub(crate) struct Failover {
     /// If no complete copy is left, accept one that may lack acknowledged writes. A shard without any copy begins empty
     #[arg(long)]
     pub(crate) accept_data_loss: bool,
-    /// Print the outcome as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 fn durability(text: &str) -> Result<Durability, String> {

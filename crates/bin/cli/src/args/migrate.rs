@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::at::At;
+use super::at::Query;
 use super::instance::NewInstance;
 use super::value::{number, port, size, timeout};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Migrate {
-    /// Check the old server, copy its keys, users and settings, and follow its changes
+    /// Check the source, copy its keys, users and settings, and follow its changes
     #[command(
         after_help = "Examples:\n  pollux migrate start shop --from redis://10.0.0.9:6379 --port 6400\n  \
                             pollux migrate start big --from redis://10.0.0.9:7000 --port 6400 --edition cluster\n  \
@@ -39,16 +39,16 @@ pub(crate) enum Migrate {
         #[arg(long)]
         repair: bool,
     },
-    /// Move the writes to the instance without losing any. The old server then follows the instance
+    /// Move the writes to the instance without losing any. The source then follows the instance
     #[command(
         after_help = "Examples:\n  pollux migrate cutover shop\n  pollux migrate cutover shop --writers-stopped\n\n\
-                            All keys are compared first. If the cutover fails, the old server takes writes again."
+                            All keys are compared first. If the cutover fails, the source takes writes again."
     )]
     Cutover(Cutover),
-    /// Move the writes back to the old server without losing any. The instance then follows again
+    /// Move the writes back to the source without losing any. The instance then follows again
     #[command(after_help = "Example:\n  pollux migrate back shop")]
     Back(Switch),
-    /// End the migration, and with it the way back
+    /// End the migration, and with it the rollback
     #[command(
         after_help = "Examples:\n  pollux migrate finish shop\n  pollux migrate finish shop --without-cutover"
     )]
@@ -68,10 +68,7 @@ pub(crate) struct Target {
     /// Name of the instance
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
-    /// Print JSON
-    #[arg(long)]
-    pub(crate) json: bool,
+    pub(crate) at: Query,
 }
 
 #[derive(Debug, Args)]
@@ -126,7 +123,7 @@ pub(crate) struct Start {
     /// Replace or remove the selected keys that the instance has already
     #[arg(long, conflicts_with = "port")]
     pub(crate) replace: bool,
-    /// Do not take over the users and settings of the old server
+    /// Do not take over the users and settings of the source
     #[arg(long)]
     pub(crate) no_settings: bool,
     /// Create the instance, with this port for its endpoint
@@ -147,7 +144,7 @@ pub(crate) struct Set {
     /// Leave out and list the keys that the instance cannot hold
     #[arg(long, group = "change")]
     pub(crate) skip_unknown_types: bool,
-    /// The same old server, with another user or password
+    /// The same source, with another user or password
     #[arg(long, value_name = "redis://[USER:PASSWORD@]HOST:PORT", group = "change")]
     pub(crate) from: Option<String>,
     /// Another password of the Sentinels
@@ -171,13 +168,13 @@ pub(crate) struct Switch {
 pub(crate) struct Cutover {
     #[command(flatten)]
     pub(crate) switch: Switch,
-    /// You have stopped the writers, so the old server need not refuse writes
+    /// You have stopped the writers, so the source need not refuse writes
     #[arg(long)]
     pub(crate) writers_stopped: bool,
-    /// With a filter: let the old server refuse the writes to its other keys, too
+    /// With a filter: let the source refuse the writes to its other keys, too
     #[arg(long, conflicts_with = "writers_stopped")]
     pub(crate) stop_all_writers: bool,
-    /// End the migration at once: no key of the old server is changed, and there is no way back
+    /// End the migration at once: no key of the source is changed, and there is no rollback
     #[arg(long)]
     pub(crate) finish: bool,
     #[command(flatten)]

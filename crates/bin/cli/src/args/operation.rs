@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::at::At;
+use super::at::Query;
 use super::value::number;
 
 #[derive(Debug, Subcommand)]
@@ -13,16 +13,13 @@ pub(crate) enum Operation {
     )]
     List {
         #[command(flatten)]
-        at: At,
+        at: Query,
         /// Only operations of this instance
         #[arg(long, value_name = "NAME")]
         instance: Option<String>,
         /// Only operations that have not ended
         #[arg(long)]
         running: bool,
-        /// Print one JSON array
-        #[arg(long)]
-        json: bool,
     },
     /// Show the progress or the result of an operation
     #[command(after_help = "Example:\n  pollux operation show 412")]
@@ -41,8 +38,5 @@ pub(crate) struct OneOperation {
     #[arg(value_name = "ID", value_parser = number::<u64>(.., 412))]
     pub(crate) id: u64,
     #[command(flatten)]
-    pub(crate) at: At,
-    /// Print the operation as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
+    pub(crate) at: Query,
 }

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::at::At;
+use super::at::{At, Query};
 use super::value::{number, size};
 
 #[derive(Debug, Subcommand)]
@@ -11,10 +11,7 @@ pub(crate) enum Spec {
     #[command(after_help = "Examples:\n  pollux spec list\n  pollux spec list --json")]
     List {
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Show a specification
     #[command(after_help = "Example:\n  pollux spec show standard-4g")]
@@ -22,10 +19,7 @@ pub(crate) enum Spec {
         /// Name of the specification
         name: String,
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Change a specification, or add one. Instances keep the limits that they have
     #[command(after_help = "Examples:\n  pollux spec set standard-4g --connections 20000\n  \
@@ -49,7 +43,7 @@ pub(crate) struct SetSpec {
     /// Name of the specification: lowercase letters, digits and hyphens
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// Memory for the data of all shards together: 64gb
     #[arg(long, value_name = "SIZE", value_parser = size, group = "value")]
     pub(crate) memory: Option<u64>,
@@ -68,7 +62,4 @@ pub(crate) struct SetSpec {
     /// Data that all clients together send and receive in a second: 300mb; 0: no limit
     #[arg(long, value_name = "SIZE", value_parser = size, group = "value")]
     pub(crate) bandwidth: Option<u64>,
-    /// Print the specification as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }

@@ -3,7 +3,7 @@
 use api::PersonRole;
 use clap::{Args, Subcommand};
 
-use super::at::At;
+use super::at::{At, Query};
 use super::value::{duration, on_or_off};
 
 #[derive(Debug, Subcommand)]
@@ -20,10 +20,7 @@ pub(crate) enum Person {
     #[command(after_help = "Examples:\n  pollux user list\n  pollux user list --json")]
     List {
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Change a user, with immediate effect
     #[command(after_help = "Examples:\n  pollux user set bob --role viewer\n  \
@@ -50,13 +47,10 @@ pub(crate) enum Person {
         /// Name of the user
         name: String,
         #[command(flatten)]
-        at: At,
+        at: Query,
         /// How long the link is valid: 90s, 30m, 1h, 7d
         #[arg(long, default_value = "1h", value_name = "TIME", value_parser = duration(60..=7 * 86_400))]
         expires: u64,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
     },
     /// List where users are signed in, or end a session
     #[command(
@@ -64,13 +58,10 @@ pub(crate) enum Person {
     )]
     Sessions {
         #[command(flatten)]
-        at: At,
+        at: Query,
         /// End the session with this ID
         #[arg(long, value_name = "SESSION")]
         end: Option<String>,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
     },
     /// Make, list and delete tokens, with which programs use the API
     #[command(subcommand)]
@@ -151,10 +142,7 @@ pub(crate) enum Token {
     #[command(after_help = "Example:\n  pollux user token list")]
     List {
         #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Delete a token, which is refused from then on
     #[command(after_help = "Example:\n  pollux user token delete 5f0c7a11")]
@@ -171,7 +159,7 @@ pub(crate) struct CreateToken {
     /// Name of the token, such as that of the program
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// viewer, operator or administrator
     #[arg(long, default_value = "viewer", value_name = "ROLE", value_parser = role)]
     pub(crate) role: PersonRole,
@@ -184,9 +172,6 @@ pub(crate) struct CreateToken {
     /// How long the token is valid: 1h, 90d, 3650d
     #[arg(long, default_value = "90d", value_name = "TIME", value_parser = duration(60..=3660 * 86_400))]
     pub(crate) expires: u64,
-    /// Print JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 fn role(text: &str) -> Result<PersonRole, String> {

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::at::At;
+use super::at::Query;
 use super::value::name;
 
 #[derive(Debug, Subcommand)]
@@ -11,10 +11,7 @@ pub(crate) enum ZoneCommand {
     #[command(after_help = "Example:\n  pollux zone list")]
     List {
         #[command(flatten)]
-        at: At,
-        /// Print one JSON array
-        #[arg(long)]
-        json: bool,
+        at: Query,
     },
     /// Move the masters to their standby zone, and keep them there until a failback
     #[command(
@@ -46,11 +43,8 @@ pub(crate) struct ZoneFailover {
 #[derive(Debug, Args)]
 pub(crate) struct ZoneSwitch {
     #[command(flatten)]
-    pub(crate) at: At,
+    pub(crate) at: Query,
     /// Only show what would happen
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Print the plan as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }

@@ -10,10 +10,10 @@ use base::Network;
 use base::text_file::{self, lines};
 use comfy_table::CellAlignment;
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args::access::{Entries, GroupAction, SetLimits};
 use crate::args::{self, At};
-use crate::out::{Trouble, say, say_json, table, trimmed};
+use crate::out::{Trouble, say, say_json, show, table, trimmed};
 
 pub(crate) async fn access(command: args::Access) -> Result<()> {
     match command {
@@ -29,13 +29,9 @@ pub(crate) async fn access(command: args::Access) -> Result<()> {
             let (networks, groups) = (Some(Vec::new()), Some(Vec::new()));
             apply(&at, &name, &ChangeAccess { networks, groups, ..ChangeAccess::default() }).await
         }
-        args::Access::List { name, at, json } => {
-            let access = connect(&at.dir)?.access(&name).await;
-            let access = access.map_err(|error| unreachable(&at.dir, error))?;
-            match json {
-                true => say_json(&access),
-                false => say(list_text(&access)),
-            }
+        args::Access::List { name, at } => {
+            let access = connect(&at.dir)?.access(&name).await?;
+            show(at.json, &access, list_text(&access));
             Ok(())
         }
         args::Access::Limit(limits) => limit(&limits).await,
@@ -54,8 +50,7 @@ pub(crate) async fn access(command: args::Access) -> Result<()> {
 
 /// Makes the change, and says what holds then.
 async fn apply(at: &At, name: &str, change: &ChangeAccess) -> Result<()> {
-    let changed = connect(&at.dir)?.change_access(name, change).await;
-    let access = changed.map_err(|error| unreachable(&at.dir, error))?;
+    let access = connect(&at.dir)?.change_access(name, change).await?;
     say(format_args!("{name}: {}", summary(&access)));
     tell_warnings(&access);
     Ok(())
@@ -63,23 +58,21 @@ async fn apply(at: &At, name: &str, change: &ChangeAccess) -> Result<()> {
 
 async fn limit(args: &SetLimits) -> Result<()> {
     let client = connect(&args.at.dir)?;
-    let failed = |error| unreachable(&args.at.dir, error);
-    let before = client.access(&args.name).await.map_err(failed)?.limits;
+    let before = client.access(&args.name).await?.limits;
     let limits = AccessLimits {
         connections_per_second: args.connections.unwrap_or(before.connections_per_second),
         failures_per_minute: args.failures.unwrap_or(before.failures_per_minute),
         unauthenticated: args.unauthenticated.unwrap_or(before.unauthenticated),
     };
     let change = ChangeAccess { limits: Some(limits), ..ChangeAccess::default() };
-    let access = client.change_access(&args.name, &change).await.map_err(failed)?;
+    let access = client.change_access(&args.name, &change).await?;
     say(format_args!("{}: {}", args.name, limits_text(access.limits)));
     tell_warnings(&access);
     Ok(())
 }
 
 async fn groups(at: &At, json: bool) -> Result<()> {
-    let groups = connect(&at.dir)?.access_groups().await;
-    let groups = groups.map_err(|error| unreachable(&at.dir, error))?;
+    let groups = connect(&at.dir)?.access_groups().await?;
     if json {
         say_json(&groups);
         return Ok(());
@@ -119,13 +112,12 @@ async fn change_group(args: &args::access::ChangeGroup) -> Result<()> {
         }
     };
     let client = connect(&at.dir)?;
-    let failed = |error| unreachable(&at.dir, error);
     let Some(change) = change else {
-        client.remove_access_group(name).await.map_err(failed)?;
+        client.remove_access_group(name).await?;
         say(format_args!("group {name} removed"));
         return Ok(());
     };
-    let group = client.change_access_group(name, &change).await.map_err(failed)?;
+    let group = client.change_access_group(name, &change).await?;
     let users = match group.instances.as_slice() {
         [] => format!("no instance uses it: `pollux access allow INSTANCE {name}`"),
         users => format!("used by {}", users.join(", ")),

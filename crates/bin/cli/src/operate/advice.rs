@@ -4,13 +4,12 @@ use anyhow::Result;
 use api::Suggestion;
 use base::text::lasted;
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args::At;
 use crate::out::{say, say_json};
 
 pub(super) async fn advise(name: &str, at: &At, json: bool) -> Result<()> {
-    let advice =
-        connect(&at.dir)?.advice(name).await.map_err(|error| unreachable(&at.dir, error))?;
+    let advice = connect(&at.dir)?.advice(name).await?;
     if json {
         say_json(&advice);
         return Ok(());

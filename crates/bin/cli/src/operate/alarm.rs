@@ -9,10 +9,10 @@ use api::{
 use base::text::lasted;
 use base::{UnixMs, clock};
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args::alarm::{ContactKind, Mail, SetAlarm, SilenceAlarms};
 use crate::moment::Moment;
-use crate::out::{Trouble, or_dash, say, say_json, table, trimmed};
+use crate::out::{Trouble, or_dash, say, say_json, show, table, trimmed};
 use crate::{args, secrets};
 
 /// Alarms that are over and shown to a person.
@@ -21,8 +21,7 @@ const OVER_COUNT: usize = 20;
 pub(crate) async fn alarm(command: args::Alarm) -> Result<()> {
     match command {
         args::Alarm::List { at, rules, over, json } => {
-            let found = connect(&at.dir)?.alarms().await;
-            let found = found.map_err(|error| unreachable(&at.dir, error))?;
+            let found = connect(&at.dir)?.alarms().await?;
             match (json, rules, over) {
                 (true, _, _) => say_json(&found),
                 (false, true, _) => say(rules_text(&[found.rules, found.instance_rules].concat())),
@@ -31,20 +30,14 @@ pub(crate) async fn alarm(command: args::Alarm) -> Result<()> {
             }
         }
         args::Alarm::Set(args) => set(&args).await?,
-        args::Alarm::Test { rule, at, json } => {
-            let told = connect(&at.dir)?.test_alarm(&rule).await;
-            let told = told.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
-                say_json(&told);
-            } else {
-                say(contacts_text(&told));
-            }
+        args::Alarm::Test { rule, at } => {
+            let told = connect(&at.dir)?.test_alarm(&rule).await?;
+            show(at.json, &told, contacts_text(&told));
             check_arrived(&told)?;
         }
         args::Alarm::Silence(args) => silence(args).await?,
         args::Alarm::Unsilence { id, at } => {
-            let left = connect(&at.dir)?.unsilence(id).await;
-            let left = left.map_err(|error| unreachable(&at.dir, error))?;
+            let left = connect(&at.dir)?.unsilence(id).await?;
             say(format_args!("silence {id} is over; left: {}", left.len()));
         }
     }
@@ -53,7 +46,7 @@ pub(crate) async fn alarm(command: args::Alarm) -> Result<()> {
 
 pub(crate) async fn notify(command: args::Notify) -> Result<()> {
     match command {
-        args::Notify::Add { kind, to, at, severity, instance, name, format, header, json } => {
+        args::Notify::Add { kind, to, at, severity, instance, name, format, header } => {
             let to = if to == "-" { from_input()? } else { to };
             let (webhook, email) = match kind {
                 ContactKind::Webhook => (Some(to), None),
@@ -63,9 +56,8 @@ pub(crate) async fn notify(command: args::Notify) -> Result<()> {
             let instances = instance.into_iter().collect();
             let request = AddContact { webhook, email, severity, name, format, headers, instances };
             let client = connect(&at.dir)?;
-            let added = client.add_contact(&request).await;
-            let added = added.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
+            let added = client.add_contact(&request).await?;
+            if at.json {
                 say_json(&added);
                 return Ok(());
             }
@@ -79,26 +71,19 @@ pub(crate) async fn notify(command: args::Notify) -> Result<()> {
             }
             let format = added.format.map(|it| format!(", in the format {it}")).unwrap_or_default();
             say(format_args!(
-                "{to} is told of alarms{format}. To see whether it works: `pollux notify test {id}`"
+                "added contact {id}: {to}{format}. To test it: `pollux notify test {id}`"
             ));
         }
-        args::Notify::List { at, json } => {
-            let contacts = connect(&at.dir)?.contacts().await;
-            let contacts = contacts.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
-                say_json(&contacts);
-            } else {
-                say(contacts_text(&contacts));
-            }
+        args::Notify::List { at } => {
+            let contacts = connect(&at.dir)?.contacts().await?;
+            show(at.json, &contacts, contacts_text(&contacts));
         }
         args::Notify::Remove { id, at } => {
-            let left = connect(&at.dir)?.remove_contact(id).await;
-            let left = left.map_err(|error| unreachable(&at.dir, error))?;
+            let left = connect(&at.dir)?.remove_contact(id).await?;
             say(format_args!("contact {id} is told nothing any more; left: {}", left.len()));
         }
         args::Notify::Test { id, at } => {
-            let told = connect(&at.dir)?.test_contact(id).await;
-            let told = told.map_err(|error| unreachable(&at.dir, error))?;
+            let told = connect(&at.dir)?.test_contact(id).await?;
             check_arrived(std::slice::from_ref(&told))?;
             say(format_args!("{} has taken the message", full_name(&told)));
         }
@@ -149,13 +134,8 @@ async fn set(args: &SetAlarm) -> Result<()> {
         is_default: args.default,
         instance: args.instance.clone().unwrap_or_default(),
     };
-    let rule = connect(&args.at.dir)?.change_alarm(&args.rule, &change).await;
-    let rule = rule.map_err(|error| unreachable(&args.at.dir, error))?;
-    if args.json {
-        say_json(&rule);
-    } else {
-        say(rules_text(std::slice::from_ref(&rule)));
-    }
+    let rule = connect(&args.at.dir)?.change_alarm(&args.rule, &change).await?;
+    show(args.at.json, &rule, rules_text(std::slice::from_ref(&rule)));
     Ok(())
 }
 
@@ -166,13 +146,8 @@ async fn silence(args: SilenceAlarms) -> Result<()> {
         until_ms: clock::unix_ms().plus_ms(args.lasts.saturating_mul(1000)),
         why: args.why.unwrap_or_default(),
     };
-    let made = connect(&args.at.dir)?.silence(&wanted).await;
-    let made = made.map_err(|error| unreachable(&args.at.dir, error))?;
-    if args.json {
-        say_json(&made);
-    } else {
-        say(silence_text(&made));
-    }
+    let made = connect(&args.at.dir)?.silence(&wanted).await?;
+    show(args.at.json, &made, silence_text(&made));
     Ok(())
 }
 
@@ -193,12 +168,8 @@ async fn mail(args: Mail) -> Result<()> {
             client.set_mail(&wanted).await
         }
     };
-    let server = server.map_err(|error| unreachable(&args.at.dir, error))?;
-    if args.json {
-        say_json(&server);
-    } else {
-        say(mail_text(&server));
-    }
+    let server = server?;
+    show(args.json, &server, mail_text(&server));
     Ok(())
 }
 
@@ -220,7 +191,7 @@ fn mail_text(mail: &MailServer) -> String {
 /// The command fails if a message has not arrived.
 fn check_arrived(told: &[Contact]) -> Result<()> {
     if told.is_empty() {
-        bail!(Trouble::new("nobody is told of alarms", "add somebody: `pollux notify add --help`"));
+        bail!(Trouble::new("alarms have no contact", "add somebody: `pollux notify add --help`"));
     }
     let missed = told.iter().filter_map(|contact| Some((contact, contact.trouble.as_ref()?)));
     let missed: Vec<String> = missed
@@ -323,7 +294,7 @@ fn rules_text(rules: &[AlarmRule]) -> String {
 
 fn contacts_text(contacts: &[Contact]) -> String {
     if contacts.is_empty() {
-        return "nobody is told of alarms: see `pollux notify add --help`".to_owned();
+        return "alarms have no contact: see `pollux notify add --help`".to_owned();
     }
     let mut table =
         table(&["ID", "NAME", "KIND", "FORMAT", "TO", "FROM SEVERITY", "INSTANCES", "TROUBLE"]);

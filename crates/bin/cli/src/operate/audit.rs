@@ -5,7 +5,7 @@ use api::client::audit::Search;
 use api::{AuditEntry, Event};
 use planner::state::EVENTS_COUNT_MAX;
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args;
 use crate::moment::Moment;
 use crate::out::{say, say_json, utc};
@@ -33,7 +33,7 @@ pub(crate) async fn events(args: &args::Events) -> Result<()> {
             client.find_events(&Search { instance, since, limit, ..Search::default() }).await
         }
     };
-    let events = found.map_err(|error| unreachable(&args.at.dir, error))?;
+    let events = found?;
     if args.json {
         say_json(&events);
         return Ok(());
@@ -57,8 +57,7 @@ pub(crate) async fn audit(args: args::Audit) -> Result<()> {
         since: args.since.map(|since| since.0),
         limit: limit(args.limit, args.since),
     };
-    let found = client.audit(&search).await;
-    let entries = found.map_err(|error| unreachable(&args.at.dir, error))?;
+    let entries = client.audit(&search).await?;
     if args.json {
         say_json(&entries);
         return Ok(());

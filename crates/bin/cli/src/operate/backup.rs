@@ -11,13 +11,13 @@ use api::{
 use base::text::size;
 use serde::Serialize;
 
-use super::connection::{absolute, connect, unreachable};
+use super::connection::{absolute, connect};
 use super::watch;
 use crate::args;
 use crate::args::backup::{One, Policy};
 use crate::membership::Membership;
 use crate::moment::span;
-use crate::out::{Trouble, align_right, or_dash, say, say_json, table, trimmed, utc};
+use crate::out::{Trouble, align_right, or_dash, say, say_json, show, table, trimmed, utc};
 
 /// The name of the store that each host has in its own directory, where a name is needed.
 const OWN_STORE: &str = "own";
@@ -27,44 +27,34 @@ const LAG_MS_MAX: u64 = 15_000;
 pub(crate) async fn backup(command: args::Backup) -> Result<()> {
     match command {
         args::Backup::Policy(args) => policy(&args).await,
-        args::Backup::Create { name, at, json } => {
+        args::Backup::Create { name, at } => {
             let client = connect(&at.dir)?;
             let asked = client.create_backup(&name).await;
-            let made: Backup = watch::result(&client, &at.dir, asked, json).await?;
-            match json {
-                true => say_json(&made),
-                false => say(text_of_one(&made)),
-            }
+            let made: Backup = watch::result(&client, asked, at.json).await?;
+            show(at.json, &made, text_of_one(&made));
             Ok(())
         }
-        args::Backup::List { name, at, store, encrypt_key_file, json } => {
+        args::Backup::List { name, at, store, encrypt_key_file } => {
             let store = store.map(|store| store_name(&store, encrypt_key_file.as_deref()));
-            let mut found = list(&connect(&at.dir)?, &at, name.as_deref(), store, json).await?;
+            let mut found = list(&connect(&at.dir)?, name.as_deref(), store, at.json).await?;
             found.retain(|backup| name.as_ref().is_none_or(|name| backup.instance == *name));
-            match json {
-                true => say_json(&found),
-                false => say(text_of_all(&found)),
-            }
+            show(at.json, &found, text_of_all(&found));
             Ok(())
         }
-        args::Backup::Show(One { id, at, json }) => {
-            let found = connect(&at.dir)?.backup_with_id(&id).await;
-            let found = found.map_err(|error| unreachable(&at.dir, error))?;
-            match json {
-                true => say_json(&found),
-                false => say(text_of_one(&found)),
-            }
+        args::Backup::Show(One { id, at }) => {
+            let found = connect(&at.dir)?.backup_with_id(&id).await?;
+            show(at.json, &found, text_of_one(&found));
             Ok(())
         }
         args::Backup::Verify(args) => verify(&args).await,
-        args::Backup::Export { backup: One { id, at, json }, file, shard } => {
+        args::Backup::Export { backup: One { id, at }, file, shard } => {
             let client = connect(&at.dir)?;
             let host = Membership::of_people(&at.dir)?.map(|membership| membership.host);
             let file = absolute(&file).display().to_string();
             let wanted = ExportBackup { file, shard, host: host.clone() };
             let asked = client.export_backup(&id, &wanted).await;
-            let made: BackupFile = watch::result(&client, &at.dir, asked, json).await?;
-            if json {
+            let made: BackupFile = watch::result(&client, asked, at.json).await?;
+            if at.json {
                 say_json(&made);
                 return Ok(());
             }
@@ -76,17 +66,17 @@ pub(crate) async fn backup(command: args::Backup) -> Result<()> {
             say(format_args!("{}{place}: {} keys", exported.file, exported.keys));
             if let count @ 1.. = exported.expiring_hashes {
                 say(format_args!(
-                    "warning: {count} hashes have deadlines of fields, which only Pollux reads from this file. \
+                    "warning: {count} hashes have TTLs of fields, which only Pollux reads from this file. \
                      In Redis and Valkey these fields never expire"
                 ));
             }
             Ok(())
         }
-        args::Backup::Delete(One { id, at, json }) => {
+        args::Backup::Delete(One { id, at }) => {
             let client = connect(&at.dir)?;
             let asked = client.delete_backup(&id).await;
-            watch::result::<()>(&client, &at.dir, asked, json).await?;
-            match json {
+            watch::result::<()>(&client, asked, at.json).await?;
+            match at.json {
                 true => say_json(&serde_json::json!({ "deleted": id })),
                 false => say(format_args!("backup {id} is deleted")),
             }
@@ -97,7 +87,6 @@ pub(crate) async fn backup(command: args::Backup) -> Result<()> {
 
 async fn list(
     client: &Client,
-    at: &args::At,
     name: Option<&str>,
     store: Option<String>,
     is_quiet: bool,
@@ -105,9 +94,9 @@ async fn list(
     match store {
         Some(store) => {
             let asked = client.find_backups(&FindBackups { store }).await;
-            watch::result(client, &at.dir, asked, is_quiet).await
+            watch::result(client, asked, is_quiet).await
         }
-        None => client.backups(name).await.map_err(|error| unreachable(&at.dir, error)),
+        None => client.backups(name).await.map_err(Into::into),
     }
 }
 
@@ -147,14 +136,10 @@ async fn policy(args: &Policy) -> Result<()> {
         true => client.backup_policy(name).await,
         false => client.change_backup_policy(name, &change).await,
     };
-    let failed = |error| unreachable(&args.at.dir, error);
-    let policy = policy.map_err(failed)?;
-    let recovery = client.instance(name).await.map_err(failed)?.recovery;
+    let policy = policy?;
+    let recovery = client.instance(name).await?.recovery;
     let shown = Shown { policy, recovery };
-    match args.json {
-        true => say_json(&shown),
-        false => say(policy_text(&shown)),
-    }
+    show(args.at.json, &shown, policy_text(&shown));
     Ok(())
 }
 
@@ -212,12 +197,12 @@ pub(super) fn recovery_text(recovery: &RecoveryStatus) -> String {
     text
 }
 
-async fn verify(One { id, at, json }: &One) -> Result<()> {
+async fn verify(One { id, at }: &One) -> Result<()> {
     let client = connect(&at.dir)?;
     let asked = client.verify_backup(id).await;
-    let check: Check = watch::result(&client, &at.dir, asked, *json).await?;
+    let check: Check = watch::result(&client, asked, at.json).await?;
     let why = check.why.as_ref().map_or(String::new(), |why| format!(": {why}"));
-    if *json {
+    if at.json {
         say_json(&check);
     }
     match check.outcome {
@@ -225,7 +210,7 @@ async fn verify(One { id, at, json }: &One) -> Result<()> {
             format!("backup {id} is damaged{why}"),
             format!("delete it with `pollux backup delete {id}`, and make another one"),
         )),
-        _ if *json => {}
+        _ if at.json => {}
         CheckOutcome::Verified => {
             say(format_args!("backup {id} was restored, and has the data of its moment"));
         }

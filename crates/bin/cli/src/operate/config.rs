@@ -3,33 +3,27 @@
 use anyhow::Result;
 use api::{ClusterStatus, majority};
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::{restore, takeover};
 use crate::args;
-use crate::out::{keep_for_json, say, say_json, table, trimmed};
+use crate::out::{keep_for_json, say, show, table, trimmed};
 
 pub(crate) async fn config(command: args::Servers) -> Result<()> {
     match command {
-        args::Servers::List { at, json } => {
-            let servers = connect(&at.dir)?.cluster().await;
-            let servers = servers.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
-                say_json(&servers);
-            } else {
-                say(servers_text(&servers));
-            }
+        args::Servers::List { at } => {
+            let servers = connect(&at.dir)?.cluster().await?;
+            show(at.json, &servers, servers_text(&servers));
         }
         args::Servers::Backup { file, at } => restore::backup(&file, &at).await?,
         args::Servers::Restore(args) => restore::restore(&args).await?,
         args::Servers::Takeover { yes, switch } => {
-            if switch.json {
+            if switch.at.json {
                 keep_for_json();
             }
             takeover::take_over(&connect(&switch.at.dir)?, "", yes, &switch).await?;
         }
         args::Servers::Remove { id, at } => {
-            let servers = connect(&at.dir)?.remove_server(id).await;
-            let servers = servers.map_err(|error| unreachable(&at.dir, error))?;
+            let servers = connect(&at.dir)?.remove_server(id).await?;
             say(format_args!(
                 "config server {id} is out of the group; end its process, and remove its directory"
             ));

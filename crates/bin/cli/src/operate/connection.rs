@@ -81,7 +81,16 @@ fn report_wait(why: &ClientError, wait: Duration) {
     }
 }
 
-pub(super) fn unreachable(dir: &Path, error: ClientError) -> anyhow::Error {
+/// Adds advice to the error of a request to the cluster in `dir`. Other errors stay as they are.
+pub(crate) fn with_advice(dir: &Path, error: anyhow::Error) -> anyhow::Error {
+    // `downcast` would also look below a context, and drop that context.
+    if !error.chain().next().is_some_and(|outermost| outermost.is::<ClientError>()) {
+        return error;
+    }
+    error.downcast().map_or_else(|other| other, |error| advise(dir, error))
+}
+
+fn advise(dir: &Path, error: ClientError) -> anyhow::Error {
     match error {
         ClientError::Refused(refusal)
             if refusal.message.starts_with("there is nothing at /v1/") =>
@@ -99,7 +108,8 @@ pub(super) fn unreachable(dir: &Path, error: ClientError) -> anyhow::Error {
         ClientError::Unreachable { .. } | ClientError::Stranger { .. } => {
             let remedy = match Layout::find(dir) {
                 Ok(Found::Ours(_)) => {
-                    format!("is it running? start it with `{}`", unit::start_up(&absolute(dir)))
+                    let start = unit::start_up(&absolute(dir));
+                    format!("is it running? start it with `{start}`, or name another cluster with --dir")
                 }
                 Ok(_) | Err(_) => "are they running? start them on their hosts".to_owned(),
             };

@@ -3,17 +3,15 @@
 //! Without a leader of the config servers nobody knows how the instances are. Then their endpoints are asked: a master goes on as long as its
 //! replicas hear it.
 
-use std::path::Path;
-
 use anyhow::Result;
 use api::client::{Client, ClientError};
 use api::{ClusterStatus, Health, HealthWord, majority};
 use control::probe::serves;
 use planner::status::health::report;
 
-use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};
+use super::connection::{DIAGNOSIS_WAIT, connect};
 use crate::args;
-use crate::out::{Trouble, say, say_json, with_causes};
+use crate::out::{Trouble, show, with_causes};
 
 /// Ends the process: each state has an exit status of its own.
 pub(crate) async fn health(args: &args::Health) -> Result<()> {
@@ -26,25 +24,22 @@ pub(crate) async fn health(args: &args::Health) -> Result<()> {
             leader: None,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             state: HealthWord::Down,
-            problems: vec![with_causes(&error)],
+            problems: vec![with_causes(&super::with_advice(&args.at.dir, error))],
             instances: Vec::new(),
         },
     };
-    match args.json {
-        true => say_json(&health),
-        false => say(text(&health)),
-    }
+    show(args.at.json, &health, text(&health));
     std::process::exit(health.state.exit_status().into());
 }
 
 /// Why there is no status. Where config servers answer, they lack a leader.
-pub(super) async fn why_unknown(client: &Client, dir: &Path, error: ClientError) -> anyhow::Error {
+pub(super) async fn why_unknown(client: &Client, error: ClientError) -> anyhow::Error {
     match client.cluster().await {
         // A server without a vote holds no election, so it goes on naming a leader that is lost.
         Ok(servers) if servers.leader.is_none() || majority::losses_left(&servers).is_none() => {
             leaderless(&servers).into()
         }
-        Ok(_) | Err(_) => unreachable(dir, error),
+        Ok(_) | Err(_) => error.into(),
     }
 }
 
@@ -81,13 +76,13 @@ async fn look(args: &args::Health) -> Result<Health> {
             })
         }
         Err(error) => {
-            let Ok(servers) = servers else { return Err(unreachable(&args.at.dir, error)) };
+            let Ok(servers) = servers else { return Err(error.into()) };
             for server in &servers.members {
                 if let Ok(health) = client.health(&server.address).await {
                     return Ok(ask_endpoints(health, name).await);
                 }
             }
-            Err(unreachable(&args.at.dir, error))
+            Err(error.into())
         }
     }
 }

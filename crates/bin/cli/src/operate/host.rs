@@ -5,58 +5,40 @@ use api::progress::{Drain, Progress, nodes_text};
 use api::{ChangeHost, CreateInvite, HostStatus, InviteStatus, Invited, Settings};
 use base::clock;
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::watch;
 use crate::args;
-use crate::out::{say, say_json, table, trimmed, utc};
+use crate::out::{say, show, table, trimmed, utc};
 
 pub(crate) async fn host(command: args::Host) -> Result<()> {
     match command {
-        args::Host::Invite { at, expires, hosts, json } => {
+        args::Host::Invite { at, expires, hosts } => {
             let client = connect(&at.dir)?;
-            let invited = client.invite(&CreateInvite { seconds: expires, hosts }).await;
-            let invited = invited.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
-                say_json(&invited);
-            } else {
-                say(invitation(&invited));
-            }
+            let invited = client.invite(&CreateInvite { seconds: expires, hosts }).await?;
+            show(at.json, &invited, invitation(&invited));
         }
-        args::Host::Invitations { at, json } => {
-            let invites = connect(&at.dir)?.invites().await;
-            let invites = invites.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
-                say_json(&invites);
-            } else {
-                say(invites_text(&invites));
-            }
+        args::Host::Invitations { at } => {
+            let invites = connect(&at.dir)?.invites().await?;
+            show(at.json, &invites, invites_text(&invites));
         }
         args::Host::Uninvite { token, at } => {
             // The whole token may be given as well; its secret part is not needed.
             let id = token.split('.').next().unwrap_or_default();
-            let left = connect(&at.dir)?.withdraw_invite(id).await;
-            let left = left.map_err(|error| unreachable(&at.dir, error))?;
+            let left = connect(&at.dir)?.withdraw_invite(id).await?;
             say(format_args!("nobody joins with token {id}... any more; {} are open", left.len()));
         }
-        args::Host::List { at, json } => {
-            let hosts = connect(&at.dir)?.hosts().await;
-            let hosts = hosts.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
-                say_json(&hosts);
-            } else {
-                say(hosts_text(&hosts));
-            }
+        args::Host::List { at } => {
+            let hosts = connect(&at.dir)?.hosts().await?;
+            show(at.json, &hosts, hosts_text(&hosts));
         }
         args::Host::Drain { name, at, no_wait } => drain(&at, &name, no_wait).await?,
         args::Host::Undrain { name, at } => {
             let request = ChangeHost { draining: Some(false) };
-            let changed = connect(&at.dir)?.change_host(&name, &request).await;
-            let host = changed.map_err(|error| unreachable(&at.dir, error))?;
+            let host = connect(&at.dir)?.change_host(&name, &request).await?;
             say(format_args!("host {name} takes nodes again; it has {}", nodes_text(&host.nodes)));
         }
         args::Host::Remove { name, at, lost } => {
-            let removed = connect(&at.dir)?.remove_host(&name, lost).await;
-            let host = removed.map_err(|error| unreachable(&at.dir, error))?;
+            let host = connect(&at.dir)?.remove_host(&name, lost).await?;
             say(format_args!("host {name} is removed"));
             warn_of_backups(&host);
             if !host.nodes.is_empty() {
@@ -68,8 +50,7 @@ pub(crate) async fn host(command: args::Host) -> Result<()> {
         }
         args::Host::ReplaceAfter { seconds, at } => {
             let settings = Settings { replace_after_seconds: Some(seconds), ..Settings::default() };
-            let set = connect(&at.dir)?.set(&settings).await;
-            set.map_err(|error| unreachable(&at.dir, error))?;
+            connect(&at.dir)?.set(&settings).await?;
             say(format_args!(
                 "replicas on a host that is silent for {seconds} s are replaced on other hosts"
             ));
@@ -82,16 +63,14 @@ pub(crate) async fn host(command: args::Host) -> Result<()> {
 async fn drain(at: &args::At, name: &str, no_wait: bool) -> Result<()> {
     let client = connect(&at.dir)?;
     let request = ChangeHost { draining: Some(true) };
-    let changed = client.change_host(name, &request).await;
-    let host = changed.map_err(|error| unreachable(&at.dir, error))?;
+    let host = client.change_host(name, &request).await?;
     warn_of_backups(&host);
     let mut drain = Drain::default();
     let mut judge = async || Ok(drain.judge(name, &client.status().await?, clock::tick()));
     if !no_wait {
         return watch::change(&client, host.operation, judge).await;
     }
-    let (Progress::Waiting(_, text) | Progress::Done(text)) =
-        judge().await.map_err(|error| unreachable(&at.dir, error))??;
+    let (Progress::Waiting(_, text) | Progress::Done(text)) = judge().await??;
     say(text);
     Ok(())
 }

@@ -21,7 +21,7 @@ use base::clock;
 use planner::import::progress::{FirstCopy, file_cutover};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};
+use super::connection::{DIAGNOSIS_WAIT, connect};
 use super::loader::{FileServer, gates};
 use super::origin::{Origin, open, origin};
 use super::recycle_bin::delete;
@@ -72,7 +72,7 @@ pub(super) async fn create(
     options: Options,
 ) -> Result<()> {
     let from = origin(from)
-        .map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/guides/migrate.md"))?;
+        .map_err(|why| Trouble::usage(format!("--from: {why}"), "see `pollux help migrate`"))?;
     let client = connect(dir)?;
     let mut stop = Stop::listen()?;
     match from {
@@ -81,7 +81,7 @@ pub(super) async fn create(
             "for a running server, use `pollux migrate start --skip-unknown-types`",
         )),
         Origin::Server(source) => {
-            stop.or(follow_server(&client, dir, request, source, options.force)).await
+            stop.or(follow_server(&client, request, source, options.force)).await
         }
         Origin::File(path) => take_file(&client, dir, request, &path, options, &mut stop).await,
     }
@@ -89,7 +89,6 @@ pub(super) async fn create(
 
 async fn follow_server(
     client: &Client,
-    dir: &Path,
     request: CreateInstance,
     source: Source,
     force: bool,
@@ -97,8 +96,7 @@ async fn follow_server(
     sentinel::check(&source).await?;
     let bytes = data_bytes(source.clone()).await?;
     let request = ImportRequest { instance: request, source };
-    let made =
-        client.import(force, bytes, &request).await.map_err(|error| unreachable(dir, error))?;
+    let made = client.import(force, bytes, &request).await?;
     let name = &made.name;
     say(format_args!("instance {name} created; endpoint {}", made.endpoint));
     let Some(state) = until_copied(client, &made, FirstCopy::new(false)).await? else {
@@ -117,7 +115,7 @@ async fn follow_server(
         ));
     }
     say(format_args!(
-        "it refuses writes until you say `pollux instance cutover {name}`, which stops the writers of the old server"
+        "it refuses writes until you say `pollux instance cutover {name}`, which stops the writers of the source"
     ));
     warn_if_closed(client, name, &made.endpoint).await;
     Ok(())
@@ -146,7 +144,7 @@ async fn take_file(
 ) -> Result<()> {
     let name = request.name.clone();
     // To load the file may take long.
-    let status = async { client.status().await.map_err(|error| unreachable(dir, error)) };
+    let status = async { client.status().await.map_err(Into::into) };
     let status = stop.or(status).await?;
     if status.instances.iter().any(|instance| instance.name == name) {
         bail!(Trouble::new(format!("instance {name} exists already"), "choose another name"));
@@ -159,8 +157,8 @@ async fn take_file(
     // Not to be stopped: else nobody would know whether there is an instance to be removed.
     let made = client.import_file(&path.to_string_lossy(), force, any_port, bytes, &request).await;
     let done = match made {
-        Ok(made) => stop.or(copy(client, dir, &made, force)).await,
-        Err(error) => Err(unreachable(dir, error)),
+        Ok(made) => stop.or(copy(client, &made, force)).await,
+        Err(error) => Err(error.into()),
     };
     // Without its source, the instance cannot finish the import while it is being deleted.
     drop(server);
@@ -171,7 +169,7 @@ async fn take_file(
 }
 
 /// Waits until a new instance has the data of a file, and takes writes.
-async fn copy(client: &Client, dir: &Path, made: &InstanceSummary, force: bool) -> Result<()> {
+async fn copy(client: &Client, made: &InstanceSummary, force: bool) -> Result<()> {
     let name = &made.name;
     say(format_args!("instance {name} created; endpoint {}", made.endpoint));
     let outcome: CutoverOutcome = match made.operation {
@@ -179,7 +177,7 @@ async fn copy(client: &Client, dir: &Path, made: &InstanceSummary, force: bool) 
         None => {
             let source = until_copied(client, made, FirstCopy::new(true)).await?;
             let outcome = client.cutover(name, &file_cutover(source.as_ref(), force)?).await;
-            outcome.map_err(|error| unreachable(dir, error))?
+            outcome?
         }
     };
     say(format_args!("{name} has the data: {} keys", outcome.source.keys));
@@ -220,13 +218,13 @@ pub(super) async fn cutover(args: &Cutover) -> Result<()> {
             Err(lost @ ClientError::Unknown { .. }) => {
                 bail!(Trouble::new(lost.to_string(), how_to_wait(&client, &args.name).await))
             }
-            outcome => outcome.map_err(|error| unreachable(&args.at.dir, error))?,
+            outcome => outcome?,
         },
         _ = tokio::signal::ctrl_c() => {
             bail!(Trouble::new("stopped waiting; it goes on", how_to_wait(&client, &args.name).await))
         }
     };
-    if args.json {
+    if args.at.json {
         say_json(&outcome);
         return Ok(());
     }

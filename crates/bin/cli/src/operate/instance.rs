@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use api::{CreateInstance, Edition, FailoverRequest, HOST_BIND};
 
 use super::audit::event_text;
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::settings::warn_if_closed;
 use super::{advice, import, recover, recycle_bin, scale, set, settings, top_keys, verify};
 use crate::args;
@@ -18,11 +18,11 @@ const NODES_NAMED_MAX: usize = 12;
 
 pub(crate) async fn instance(command: args::Instance) -> Result<()> {
     match command {
-        args::Instance::List { at, deleted: true, json } => recycle_bin::list(&at, json).await,
-        args::Instance::List { at, deleted: false, json } => {
+        args::Instance::List { at, deleted: true } => recycle_bin::list(&at, at.json).await,
+        args::Instance::List { at, deleted: false } => {
             let client = connect(&at.dir)?;
-            let status = client.status().await.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
+            let status = client.status().await?;
+            if at.json {
                 say_json(&status.instances);
                 return Ok(());
             }
@@ -53,8 +53,8 @@ pub(crate) async fn instance(command: args::Instance) -> Result<()> {
         args::Instance::Failover(args) => failover(&args).await,
         args::Instance::Scale(args) => scale::scale(&args).await,
         args::Instance::Set(args) => set::set(&args).await,
-        args::Instance::Show { name, at, json } => settings::show(&name, &at, json).await,
-        args::Instance::Advise { name, at, json } => advice::advise(&name, &at, json).await,
+        args::Instance::Show { name, at } => settings::show(&name, &at, at.json).await,
+        args::Instance::Advise { name, at } => advice::advise(&name, &at, at.json).await,
         args::Instance::User(command) => settings::user(command).await,
         args::Instance::Verify(args) => verify::verify(&args).await,
     }
@@ -102,8 +102,7 @@ async fn create(args: args::Create) -> Result<()> {
         return import::create(&args.at.dir, request, from, options).await;
     }
     let client = connect(&args.at.dir)?;
-    let made =
-        client.create_instance(&request).await.map_err(|error| unreachable(&args.at.dir, error))?;
+    let made = client.create_instance(&request).await?;
     super::consequences::warn(&made.warnings);
     let nodes: Vec<String> = made.nodes.iter().map(ToString::to_string).collect();
     let nodes = match nodes.len() {
@@ -118,7 +117,7 @@ async fn create(args: args::Create) -> Result<()> {
 
 async fn failover(args: &args::Failover) -> Result<()> {
     let client = connect(&args.at.dir)?;
-    if !args.json {
+    if !args.at.json {
         say(format_args!("moving the master of {} (at most {} s) ...", args.name, args.timeout));
     }
     let request = FailoverRequest {
@@ -126,11 +125,8 @@ async fn failover(args: &args::Failover) -> Result<()> {
         timeout_ms: Some(args.timeout.saturating_mul(1000)),
         accept_data_loss: args.accept_data_loss,
     };
-    let outcome = client
-        .failover(&args.name, &request)
-        .await
-        .map_err(|error| unreachable(&args.at.dir, error))?;
-    if args.json {
+    let outcome = client.failover(&args.name, &request).await?;
+    if args.at.json {
         say_json(&outcome);
         return Ok(());
     }

@@ -14,7 +14,7 @@ use crate::out::{say, say_json};
 pub(super) async fn restore(client: &Client, args: &Recover, lost: ShardId) -> Result<()> {
     let request = RestoreShard { shard: lost, dry_run: args.dry_run };
     let asked = client.restore_shard(&args.name, args.force, &request).await;
-    let restored: ShardRestored = watch::result(client, &args.dir.dir, asked, args.json).await?;
+    let restored: ShardRestored = watch::result(client, asked, args.json).await?;
     if args.json {
         say_json(&restored);
         return Ok(());

@@ -12,7 +12,7 @@ use base::text::size;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::connection::{absolute, connect, unreachable};
+use super::connection::{absolute, connect};
 use super::consequences::{self, Agreed};
 use super::origin::{ADDRESS_FORM, Address};
 use super::settings::warn_if_closed;
@@ -38,7 +38,7 @@ pub(crate) async fn migrate(command: Migrate) -> Result<()> {
             let next = match finish {
                 true => "the migration has ended".to_owned(),
                 false => format!(
-                    "new writes will be sent to the old server until `pollux migrate finish {name}`; none has been confirmed yet.\n\
+                    "new writes will be sent to the source until `pollux migrate finish {name}`; none has been confirmed yet.\n\
                      `pollux migrate back {name}` depends on them: after some writes, check with `pollux migrate verify {name}`"
                 ),
             };
@@ -64,7 +64,7 @@ pub(crate) async fn migrate(command: Migrate) -> Result<()> {
             let check = call(&target, routes::CHECK_MIGRATION_FINISH, &request);
             let Some(agreed) = agree(&target, consent, check).await? else { return Ok(()) };
             let finished = call(&target, routes::FINISH_MIGRATION, &request).await?;
-            if target.json {
+            if target.at.json {
                 say_json(&finished)
             } else {
                 finished.notes.iter().for_each(say);
@@ -83,10 +83,10 @@ async fn agree(
 ) -> Result<Option<Agreed>> {
     if !consent.dry_run {
         let warnings = async { check.await.map(|found| found.warnings) };
-        return consequences::ask(consent.yes || target.json, warnings).await.map(Some);
+        return consequences::ask(consent.yes || target.at.json, warnings).await.map(Some);
     }
     let found = check.await?;
-    if target.json {
+    if target.at.json {
         say_json(&found);
     } else {
         Agreed::default().warn(&found.warnings);
@@ -115,7 +115,7 @@ async fn set(args: Set) -> Result<()> {
     if change != ChangeMigration::default() {
         call(&target, routes::CHANGE_MIGRATION, &change).await?;
     }
-    if target.json {
+    if target.at.json {
         return status(&target).await;
     }
     say(format_args!("changed; `pollux migrate status {}` shows the progress", target.name));
@@ -128,14 +128,11 @@ async fn call<B: Serialize + Sync, R: DeserializeOwned>(
     body: &B,
 ) -> Result<R> {
     let Target { name, at, .. } = target;
-    connect(&at.dir)?
-        .call(route, &[("name", name)], body)
-        .await
-        .map_err(|error| unreachable(&at.dir, error))
+    connect(&at.dir)?.call(route, &[("name", name)], body).await.map_err(Into::into)
 }
 
 async fn result<R: DeserializeOwned>(target: &Target, operation: u64) -> Result<R> {
-    let ended = watch::operation(&connect(&target.at.dir)?, operation, target.json).await?;
+    let ended = watch::operation(&connect(&target.at.dir)?, operation, target.at.json).await?;
     match ended.error {
         Some(error) => bail!(error),
         None => Ok(serde_json::from_value(ended.result.unwrap_or_default())?),
@@ -148,7 +145,7 @@ fn address(text: &str) -> Result<Address, String> {
 }
 
 fn wrong_address(why: impl std::fmt::Display) -> Trouble {
-    Trouble::usage(format!("--from: {why}"), "see docs/guides/migrate.md")
+    Trouble::usage(format!("--from: {why}"), "see `pollux help migrate`")
 }
 
 fn old_server(args: &Start) -> Result<OldServer, String> {
@@ -175,7 +172,7 @@ fn old_server(args: &Start) -> Result<OldServer, String> {
 }
 
 async fn start(args: &Start) -> Result<()> {
-    let Target { name, at, json } = &args.target;
+    let Target { name, at } = &args.target;
     if args.port.is_none() && args.new != NewInstance::default() {
         bail!(Trouble::usage(
             "the options describe a new instance, which needs a port",
@@ -203,23 +200,21 @@ async fn start(args: &Start) -> Result<()> {
     let client = connect(&at.dir)?;
     let trial = StartMigration { dry_run: true, ..request.clone() };
     let tried = async { client.start_migration(name, &trial).await.map(|plan| plan.warnings) };
-    let agreed = consequences::ask(args.yes || args.force || args.dry_run || *json, tried).await?;
-    let plan = client
-        .start_migration(name, &request)
-        .await
-        .map_err(|error| unreachable(&at.dir, error))?;
-    if *json {
+    let agreed =
+        consequences::ask(args.yes || args.force || args.dry_run || at.json, tried).await?;
+    let plan = client.start_migration(name, &request).await?;
+    if at.json {
         say_json(&plan)
     } else {
         print_plan(&plan, &agreed)
     }
     let Some(operation) = plan.operation else { return Ok(()) };
     let progress: MigrationProgress = result(&args.target, operation).await?;
-    if !json {
+    if !at.json {
         print_keys("left out", &progress.skipped);
         let endpoint = watch::look(&client, name).await?.endpoint;
         say(format_args!(
-            "{name} has {} keys at {endpoint}, and follows the old server",
+            "{name} has {} keys at {endpoint}, and follows the source",
             progress.instance_keys
         ));
         say(format_args!(
@@ -235,7 +230,7 @@ fn print_plan(plan: &MigrationPlan, agreed: &Agreed) {
     let bytes = size(plan.data_bytes as f64);
     say(format_args!("{}: {} keys, {bytes}; changes come from {feed}", plan.server, plan.keys));
     if !plan.costs.is_empty() {
-        say("cost for the old server:");
+        say("cost for the source:");
     }
     plan.costs.iter().for_each(|cost| say(format_args!("  {cost}")));
     for (title, names) in [("settings", &plan.settings), ("users", &plan.users)] {
@@ -251,7 +246,7 @@ fn print_plan(plan: &MigrationPlan, agreed: &Agreed) {
 
 async fn status(target: &Target) -> Result<()> {
     let (name, status) = (&target.name, call(target, routes::MIGRATION, &()).await?);
-    if target.json {
+    if target.at.json {
         say_json(&status);
         return Ok(());
     }
@@ -307,7 +302,7 @@ async fn status(target: &Target) -> Result<()> {
 async fn verify(target: &Target, repair: bool) -> Result<()> {
     let job = call(target, routes::VERIFY_MIGRATION, &VerifyMigration { repair }).await?;
     let comparison: KeyComparison = result(target, job.id).await?;
-    if target.json {
+    if target.at.json {
         say_json(&comparison)
     } else {
         print_comparison(&comparison, repair)
@@ -319,7 +314,7 @@ async fn verify(target: &Target, repair: bool) -> Result<()> {
         }
         _ => return Ok(()),
     };
-    bail!(Trouble::new("the instance and the old server differ", remedy))
+    bail!(Trouble::new("the instance and the source differ", remedy))
 }
 
 async fn switch(
@@ -332,7 +327,7 @@ async fn switch(
         SwitchMigration { force: args.force, timeout_ms: Some(args.timeout * 1000), ..request };
     let switched: MigrationSwitched =
         result(&args.target, call(&args.target, route, &request).await?.id).await?;
-    if args.target.json {
+    if args.target.at.json {
         say_json(&switched);
         return Ok(());
     }

@@ -1,4 +1,7 @@
 //! The operator's commands. Each sends requests to the config servers, and prints the responses.
+//!
+//! A command passes the error of a request on with `?`, and [`with_advice`] says what to do about that error.
+//! `out::show` prints an answer as text or JSON, and [`watch`] waits for a change.
 
 mod access;
 mod advice;
@@ -46,6 +49,7 @@ pub(crate) use alarm::{alarm, notify};
 pub(crate) use audit::{audit, events};
 pub(crate) use backup::backup;
 pub(crate) use config::config;
+pub(crate) use connection::with_advice;
 pub(crate) use drill::drill;
 pub(crate) use global::global;
 pub(crate) use health::health;

@@ -6,43 +6,43 @@ use api::{Backup, OperationState, OperationStatus, routes};
 use base::text::size;
 use serde_json::Value;
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::watch;
 use crate::args::{self, OneOperation};
-use crate::out::{Trouble, say, say_json, table, trimmed, utc};
+use crate::out::{Trouble, say, say_json, show, table, trimmed, utc};
 
 pub(crate) async fn operation(command: args::Operation) -> Result<()> {
     match command {
-        args::Operation::List { at, instance, running, json } => {
+        args::Operation::List { at, instance, running } => {
             let filter = Vec::from_iter(instance.as_deref().map(|name| ("instance", name)));
             let client = connect(&at.dir)?;
-            let all = client.call(routes::OPERATIONS, &filter, &()).await;
-            let mut all = all.map_err(|error| unreachable(&at.dir, error))?;
+            let mut all = client.call(routes::OPERATIONS, &filter, &()).await?;
             if let Some(name) = instance.as_deref().filter(|_| all.is_empty()) {
                 // The name may be mistyped.
-                client.instance(name).await.map_err(|error| unreachable(&at.dir, error))?;
+                client.instance(name).await?;
             }
             all.retain(|operation| !running || operation.ended_ms.is_none());
-            if json { say_json(&all) } else { say(list_text(&all)) }
+            show(at.json, &all, list_text(&all));
         }
-        args::Operation::Show(one) => print(&find(&connect(&one.at.dir)?, &one).await?, one.json),
+        args::Operation::Show(one) => {
+            print(&find(&connect(&one.at.dir)?, &one).await?, one.at.json)
+        }
         args::Operation::Wait(one) => {
             let client = connect(&one.at.dir)?;
             find(&client, &one).await?;
-            let mut ended = watch::operation(&client, one.id, one.json).await?;
+            let mut ended = watch::operation(&client, one.id, one.at.json).await?;
             // The error goes to standard error. Only JSON has it on standard output, too.
-            let error = if one.json { ended.error.clone() } else { ended.error.take() };
-            print(&ended, one.json);
+            let error = if one.at.json { ended.error.clone() } else { ended.error.take() };
+            print(&ended, one.at.json);
             if let Some(error) = error {
                 bail!(error);
             }
         }
         args::Operation::Cancel(one) => {
             let client = connect(&one.at.dir)?;
-            let cancelled = client.cancel_operation(one.id).await;
-            cancelled.map_err(|error| unreachable(&one.at.dir, error))?;
+            client.cancel_operation(one.id).await?;
             let ended = watch::operation(&client, one.id, true).await?;
-            print(&ended, one.json);
+            print(&ended, one.at.json);
             if ended.state != OperationState::Cancelled {
                 let how = if ended.state == OperationState::Done { "was done" } else { "failed" };
                 let text = format!("operation {} {how} before it could be cancelled", one.id);
@@ -54,7 +54,7 @@ pub(crate) async fn operation(command: args::Operation) -> Result<()> {
 }
 
 async fn find(client: &Client, one: &OneOperation) -> Result<OperationStatus> {
-    client.operation(one.id).await.map_err(|error| unreachable(&one.at.dir, error))
+    Ok(client.operation(one.id).await?)
 }
 
 fn print(operation: &OperationStatus, json: bool) {

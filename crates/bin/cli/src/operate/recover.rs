@@ -15,14 +15,14 @@ use base::text::size;
 use base::{Durability, UnixMs};
 
 use super::backup::store_name;
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::loader::{FileServer, gates};
 use super::origin::origin;
 use super::settings::warn_if_closed;
 use super::{import, watch};
 use crate::args::{CloneInstance, Recover};
 use crate::moment::Moment;
-use crate::out::{Trouble, keep_for_json, say, say_json};
+use crate::out::{Trouble, keep_for_json, say, say_json, show};
 use crate::shape::{Shape, ShapeArgs};
 
 /// Ports of instances begin here, unless somebody says otherwise.
@@ -32,7 +32,7 @@ pub(crate) async fn restore(args: &Recover) -> Result<()> {
     let dir = &args.dir.dir;
     let client = connect(dir)?;
     if args.undo {
-        return undo(&client, dir, args).await;
+        return undo(&client, args).await;
     }
     if let Some(shard) = args.shard {
         return super::lost::restore(&client, args, shard).await;
@@ -63,13 +63,13 @@ pub(crate) async fn restore(args: &Recover) -> Result<()> {
             shift_ms: 0,
             dry_run: args.dry_run,
         });
-        return restore_keys(&client, dir, args, &request).await;
+        return restore_keys(&client, args, &request).await;
     }
     if !args.in_place {
-        let name = new_name(&client, dir, args).await?;
+        let name = new_name(&client, args).await?;
         request.into = Destination::New { name, endpoint: None, port: args.port };
     }
-    restore_instance(&client, dir, (&args.name, args.json), &request).await
+    restore_instance(&client, (&args.name, args.json), &request).await
 }
 
 pub(super) async fn clone(args: &CloneInstance) -> Result<()> {
@@ -89,7 +89,7 @@ pub(super) async fn clone(args: &CloneInstance) -> Result<()> {
     if !args.json {
         say(format_args!("source: {} {}", args.name, target_text(&request.target)));
     }
-    restore_instance(&connect(dir)?, dir, (&args.name, args.json), &request).await
+    restore_instance(&connect(dir)?, (&args.name, args.json), &request).await
 }
 
 fn target(args: &Recover) -> Target {
@@ -109,11 +109,11 @@ fn target_text(target: &Target) -> String {
 }
 
 /// What the person has said, else the name of the instance, if that is free.
-async fn new_name(client: &Client, dir: &Path, args: &Recover) -> Result<String> {
+async fn new_name(client: &Client, args: &Recover) -> Result<String> {
     if let Some(name) = &args.new_name {
         return Ok(name.clone());
     }
-    let status = client.status().await.map_err(|error| unreachable(dir, error))?;
+    let status = client.status().await?;
     Ok(free_name(&args.name, &status))
 }
 
@@ -127,12 +127,11 @@ fn free_name(name: &str, status: &Status) -> String {
 /// `name`: of the instance whose data it is.
 async fn restore_instance(
     client: &Client,
-    dir: &Path,
     (name, json): (&str, bool),
     request: &RestoreRequest,
 ) -> Result<()> {
     let asked = client.restore(name, request).await;
-    let restored: Restored = watch::result(client, dir, asked, json).await?;
+    let restored: Restored = watch::result(client, asked, json).await?;
     print_restored(client, (name, json), &restored, &request.into).await;
     Ok(())
 }
@@ -173,12 +172,12 @@ fn restored_text(source: &str, restored: &Restored, into: &Destination) -> Strin
     }
 }
 
-async fn undo(client: &Client, dir: &Path, args: &Recover) -> Result<()> {
+async fn undo(client: &Client, args: &Recover) -> Result<()> {
     let asked = match args.force {
         true => client.force_undo_restore(&args.name).await,
         false => client.undo_restore(&args.name).await,
     };
-    let restored: Restored = watch::result(client, dir, asked, args.json).await?;
+    let restored: Restored = watch::result(client, asked, args.json).await?;
     match args.json {
         true => say_json(&restored),
         false => say(format_args!(
@@ -193,18 +192,10 @@ async fn undo(client: &Client, dir: &Path, args: &Recover) -> Result<()> {
     Ok(())
 }
 
-async fn restore_keys(
-    client: &Client,
-    dir: &Path,
-    args: &Recover,
-    request: &RestoreRequest,
-) -> Result<()> {
+async fn restore_keys(client: &Client, args: &Recover, request: &RestoreRequest) -> Result<()> {
     let asked = client.restore(&args.name, request).await;
-    let outcome: KeysOutcome = watch::result(client, dir, asked, args.json).await?;
-    match args.json {
-        true => say_json(&outcome),
-        false => say(keys_text(&outcome, args.dry_run)),
-    }
+    let outcome: KeysOutcome = watch::result(client, asked, args.json).await?;
+    show(args.json, &outcome, keys_text(&outcome, args.dry_run));
     Ok(())
 }
 
@@ -248,7 +239,7 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
             "add --in-place"
         ));
     }
-    let status = client.status().await.map_err(|error| unreachable(dir, error))?;
+    let status = client.status().await?;
     let Shape { edition, replicas, .. } = ShapeArgs::default().complete()?;
     let request = CreateInstance {
         name: args.new_name.clone().unwrap_or_else(|| free_name(&args.name, &status)),
@@ -273,7 +264,7 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
     };
     import::create(dir, request, from, options).await?;
     if args.json {
-        let made = client.instance(&name).await.map_err(|error| unreachable(dir, error))?;
+        let made = client.instance(&name).await?;
         let (at_ms, bytes) = written(Path::new(from)).with_context(|| from.to_owned())?;
         let (endpoint, shards) = (Some(made.endpoint), made.shards.len());
         say_json(&Restored {
@@ -291,11 +282,12 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
 /// Serves the file until the instance has its data.
 async fn file_in_place(client: &Client, dir: &Path, args: &Recover, file: &str) -> Result<()> {
     let Recover { ref name, force, dry_run, json, skip_unknown_types, .. } = *args;
-    origin(file).map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/guides/backup.md"))?;
+    origin(file)
+        .map_err(|why| Trouble::usage(format!("--from: {why}"), "see `pollux help restore`"))?;
     // Loading the file may take long, so a wrong name is reported first.
     let settings = client.call(routes::INSTANCE_SETTINGS, &[("name", name)], &()).await;
-    let params = settings.map_err(|error| unreachable(dir, error))?.params;
-    let status = client.status().await.map_err(|error| unreachable(dir, error))?;
+    let params = settings?.params;
+    let status = client.status().await?;
     let sieve = skip_unknown_types.then(|| gates(&status, &params));
     let (path, mut stop) = (Path::new(file), import::Stop::listen()?);
     let (at_ms, bytes) = written(path).with_context(|| file.to_owned())?;
@@ -309,7 +301,7 @@ async fn file_in_place(client: &Client, dir: &Path, args: &Recover, file: &str) 
         dry_run,
     };
     let begun = client.call(routes::RESTORE_FILE, &[("name", name)], &request).await;
-    let id = begun.map_err(|error| unreachable(dir, error))?.id;
+    let id = begun?.id;
     let mut ended = stop.or(watch::result_of(client, id, json)).await;
     // The restore needs this command. An operation that has ended refuses the cancellation.
     if ended.is_err() && client.cancel_operation(id).await.is_ok() {

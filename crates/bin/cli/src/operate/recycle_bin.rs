@@ -1,25 +1,24 @@
 //! `pollux instance delete`, `undelete`, `erase` and `list --deleted`.
 
 use std::pin::pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
-use api::client::{Client, ClientError};
+use api::client::Client;
 use api::{DeletedInstance, EraseRequest, Erased, Undelete};
 use base::text::size;
 
 use super::backup::store_name;
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::set::tell_when_served;
 use super::watch;
 use crate::args;
-use crate::out::{Trouble, say, say_error, say_json, table, trimmed, utc};
+use crate::out::{Trouble, say, say_error, say_json, show, table, trimmed, utc};
 
 /// How long `instance delete` waits until the nodes have ended and the name is free.
 const DELETED: Duration = Duration::from_secs(15);
 /// After this time `instance delete --now` says why it waits.
 const SILENT_WAIT: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) async fn delete_as_asked(args: &args::Delete) -> Result<()> {
     let name = &args.name;
@@ -32,16 +31,15 @@ pub(super) async fn delete_as_asked(args: &args::Delete) -> Result<()> {
         bail!(Trouble::usage(format!("this would {what}"), "say --yes if that is meant"));
     }
     let client = connect(&args.at.dir)?;
-    let done = match (args.now, args.deleted) {
+    match (args.now, args.deleted) {
         (true, _) => remove(&client, name).await,
         (_, true) => remove_deleted(&client, name).await,
         _ => delete(&client, name).await,
-    };
-    done.map_err(|error| unreachable(&args.at.dir, error))
+    }
 }
 
 /// Deletes an instance, and waits for a while until its name can be used again.
-pub(super) async fn delete(client: &Client, name: &str) -> Result<(), ClientError> {
+pub(super) async fn delete(client: &Client, name: &str) -> Result<()> {
     // Config servers of an older version keep none.
     let newest = async || {
         let deleted = client.deleted().await.unwrap_or_default();
@@ -53,7 +51,7 @@ pub(super) async fn delete(client: &Client, name: &str) -> Result<(), ClientErro
     until_gone(client, name, kept.as_ref()).await
 }
 
-async fn remove(client: &Client, name: &str) -> Result<(), ClientError> {
+async fn remove(client: &Client, name: &str) -> Result<()> {
     let mut removal = pin!(client.remove_instance(name));
     let removed = match tokio::time::timeout(SILENT_WAIT, &mut removal).await {
         Ok(removed) => removed?,
@@ -72,24 +70,17 @@ async fn remove(client: &Client, name: &str) -> Result<(), ClientError> {
     Ok(())
 }
 
-async fn remove_deleted(client: &Client, name: &str) -> Result<(), ClientError> {
+async fn remove_deleted(client: &Client, name: &str) -> Result<()> {
     client.remove_deleted(name).await?;
     say(format_args!("the hosts remove what is left of the deleted instance {name}"));
     Ok(())
 }
 
-async fn until_gone(
-    client: &Client,
-    name: &str,
-    kept: Option<&DeletedInstance>,
-) -> Result<(), ClientError> {
-    let deadline = Instant::now() + DELETED;
-    while client.status().await?.instances.iter().any(|instance| instance.name == name) {
-        if Instant::now() >= deadline {
-            say(format_args!("instance {name} is being deleted; see `pollux status`"));
-            return Ok(());
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
+async fn until_gone(client: &Client, name: &str, kept: Option<&DeletedInstance>) -> Result<()> {
+    let is_listed = async || Ok(client.status().await?.instances.iter().any(|it| it.name == name));
+    if watch::poll(DELETED, is_listed, |is_listed| !is_listed).await? {
+        say(format_args!("instance {name} is being deleted; see `pollux status`"));
+        return Ok(());
     }
     // The stand-in of a restore has a name that users cannot choose.
     let rename = if api::is_instance_name(name) { "" } else { " --as NAME" };
@@ -107,9 +98,8 @@ async fn until_gone(
 pub(super) async fn undelete(args: &args::Undelete) -> Result<()> {
     let client = connect(&args.at.dir)?;
     let wanted = Undelete { name: args.new_name.clone(), port: args.port };
-    let back = client.undelete(&args.name, &wanted).await;
-    let back = back.map_err(|error| unreachable(&args.at.dir, error))?;
-    if args.json {
+    let back = client.undelete(&args.name, &wanted).await?;
+    if args.at.json {
         say_json(&back);
         return Ok(());
     }
@@ -132,11 +122,8 @@ pub(super) async fn erase(args: &args::Erase) -> Result<()> {
     let key_file = args.encrypt_key_file.as_deref();
     let store = args.store.as_ref().map(|store| store_name(store, key_file));
     let asked = client.erase(name, &EraseRequest { store }).await;
-    let erased: Erased = watch::result(&client, dir, asked, args.json).await?;
-    match args.json {
-        true => say_json(&erased),
-        false => say(erased_text(name, &erased)),
-    }
+    let erased: Erased = watch::result(&client, asked, args.at.json).await?;
+    show(args.at.json, &erased, erased_text(name, &erased));
     Ok(())
 }
 
@@ -157,12 +144,8 @@ fn erased_text(name: &str, Erased { files, bytes, left, stores, .. }: &Erased) -
 }
 
 pub(super) async fn list(at: &args::At, json: bool) -> Result<()> {
-    let deleted = connect(&at.dir)?.deleted().await;
-    let deleted = deleted.map_err(|error| unreachable(&at.dir, error))?;
-    match json {
-        true => say_json(&deleted),
-        false => say(text(&deleted)),
-    }
+    let deleted = connect(&at.dir)?.deleted().await?;
+    show(json, &deleted, text(&deleted));
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use api::client::{Client, ClientError};
 use control::backup::Backup;
 use trust::{Credentials, Identity};
 
-use super::connection::{absolute, connect, unreachable};
+use super::connection::{absolute, connect};
 use crate::config_server::{self, ConfigServer};
 use crate::layout::{self, Found, Layout};
 use crate::membership::{self, CONFIG_PORT, Membership};
@@ -22,7 +22,7 @@ use crate::{args, named_file, roles, unit};
 const LIFE_SIGN: Duration = Duration::from_secs(2);
 
 pub(super) async fn backup(file: &Path, at: &args::At) -> Result<()> {
-    let text = connect(&at.dir)?.backup().await.map_err(|error| unreachable(&at.dir, error))?;
+    let text = connect(&at.dir)?.backup().await?;
     // What cannot be read again is no backup.
     let backup = Backup::decode(&text).context("the config server sent something else")?;
     named_file::write(file, text.as_bytes())

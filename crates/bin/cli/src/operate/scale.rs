@@ -3,7 +3,7 @@
 use anyhow::Result;
 use api::{ScaleRequest, progress};
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::{consequences, watch};
 use crate::args;
 use crate::out::say;
@@ -15,8 +15,7 @@ pub(super) async fn scale(args: &args::Scale) -> Result<()> {
     let trial = ScaleRequest { dry_run: true, ..size };
     let tried = async { client.scale(name, &trial).await.map(|plan| plan.warnings) };
     let agreed = consequences::ask(args.yes || force || dry_run, tried).await?;
-    let plan = client.scale(name, &size).await;
-    let plan = plan.map_err(|error| unreachable(&args.at.dir, error))?;
+    let plan = client.scale(name, &size).await?;
     for step in &plan.steps {
         say(format_args!("{name}: {step}"));
     }

@@ -1,7 +1,7 @@
 //! `pollux instance set`: changes an instance live, and waits until its master goes by it.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use api::client::Client;
@@ -10,7 +10,7 @@ use api::{ApiError, ChangeInstance, Edition, ErrorCode, InstanceStatus, ShardSta
 use base::Durability;
 use protocol::parameters::{KEEP_TOGETHER, KEEP_TOGETHER_AUTO, is_without_effect, known_name};
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::{access, consequences, settings, watch};
 use crate::args;
 use crate::layout::{Found, INSTANCE, Layout};
@@ -18,7 +18,6 @@ use crate::out::{Trouble, keep_for_json, say, say_json};
 use crate::shape::without_effect;
 
 /// Between two looks at the instance.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// A master hears of a change in a moment; what its replicas lack may take longer.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -31,7 +30,7 @@ const ANY_ZONE: &str = "any";
 const NO_SPEC: &str = "none";
 
 pub(super) async fn set(args: &args::Set) -> Result<()> {
-    if args.json {
+    if args.at.json {
         keep_for_json();
     }
     if args.routed && args.vip.as_deref() == Some(api::HOST_BIND) {
@@ -45,8 +44,7 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
     let trial = ChangeInstance { dry_run: true, ..request.clone() };
     let tried = async { client.change_instance(&args.name, &trial).await.map(|it| it.effects) };
     let agreed = consequences::ask(args.yes || args.force || args.dry_run, tried).await?;
-    let changed = client.change_instance(&args.name, &request).await;
-    let mut instance = changed.map_err(|error| unreachable(&args.at.dir, error))?;
+    let mut instance = client.change_instance(&args.name, &request).await?;
     agreed.warn(&instance.effects);
     if args.dry_run {
         say(format_args!("{}: the change is possible; nothing was changed", args.name));
@@ -60,13 +58,13 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
         {
             wait_for_key_groups(&client, &args.name).await?;
         }
-        if args.json {
+        if args.at.json {
             let now = watch::look(&client, &args.name).await?;
             instance =
                 InstanceStatus { effects: instance.effects, operation: instance.operation, ..now };
         }
     }
-    if args.json {
+    if args.at.json {
         say_json(&instance);
     }
     Ok(())
@@ -154,8 +152,7 @@ async fn follow(client: &Client, args: &args::Set, instance: InstanceStatus) -> 
 
 /// What the instance may take, and where to see when it has its size.
 async fn tell_limits(client: &Client, args: &args::Set, instance: &InstanceStatus) -> Result<()> {
-    let settings = client.instance_settings(&args.name).await;
-    let settings = settings.map_err(|error| unreachable(&args.at.dir, error))?;
+    let settings = client.instance_settings(&args.name).await?;
     let name = &args.name;
     let Some(spec) = settings.spec else {
         say(format_args!("{name} has no specification, and no limits but its own parameters"));
@@ -241,49 +238,39 @@ _ if !is_served => Ok(Progress::Waiting(0, "waiting for the masters and a proxy"
 
 /// Returns when the master serves at the endpoint, or when it is clear that something is in the way.
 async fn wait_for_endpoint(client: &Client, args: &args::Set) -> Result<()> {
-    let deadline = Instant::now() + ENDPOINT_PATIENCE;
-    loop {
-        let instance = watch::look(client, &args.name).await?;
-        if instance.is_served() {
-            say(format_args!("endpoint of {}: {}", args.name, instance.endpoint));
-            tell_if_routed(&instance);
-            return Ok(());
-        }
-        if Instant::now() >= deadline {
-            let nodes = instance.shards.iter().flat_map(|shard| {
-                shard.nodes.iter().filter(move |node| Some(node.id) == shard.master)
-            });
-            let mut troubles = nodes
-                .filter_map(|node| node.warnings.first().or(node.error.as_ref()))
-                .chain(instance.proxies.iter().filter_map(|proxy| proxy.error.as_ref()));
-            let why = troubles.next().map(|why| format!(": {why}")).unwrap_or_default();
-            let who = match instance.edition {
-                Edition::Cluster => "no proxy serves",
-                Edition::Single | Edition::Standard => "its master does not serve",
-            };
-            bail!(Trouble::new(
-                format!(
-                    "the endpoint of {} is to be {}, but {who} there yet{why}",
-                    args.name, instance.endpoint
-                ),
-                "see `pollux status`; it takes effect by itself when nothing is in the way",
-            ));
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
+    let look = async || watch::look(client, &args.name).await;
+    let instance = watch::poll(ENDPOINT_PATIENCE, look, InstanceStatus::is_served).await?;
+    if instance.is_served() {
+        say(format_args!("endpoint of {}: {}", args.name, instance.endpoint));
+        tell_if_routed(&instance);
+        return Ok(());
     }
+    let nodes = instance
+        .shards
+        .iter()
+        .flat_map(|shard| shard.nodes.iter().filter(move |node| Some(node.id) == shard.master));
+    let mut troubles = nodes
+        .filter_map(|node| node.warnings.first().or(node.error.as_ref()))
+        .chain(instance.proxies.iter().filter_map(|proxy| proxy.error.as_ref()));
+    let why = troubles.next().map(|why| format!(": {why}")).unwrap_or_default();
+    let who = match instance.edition {
+        Edition::Cluster => "no proxy serves",
+        Edition::Single | Edition::Standard => "its master does not serve",
+    };
+    bail!(Trouble::new(
+        format!(
+            "the endpoint of {} is to be {}, but {who} there yet{why}",
+            args.name, instance.endpoint
+        ),
+        "see `pollux status`; it takes effect by itself when nothing is in the way",
+    ))
 }
 
 /// Says when clients of a new instance are served. A large one may load its data for longer than anybody wants to wait here.
 pub(super) async fn tell_when_served(client: &Client, name: &str) {
-    let deadline = Instant::now() + ENDPOINT_PATIENCE;
-    let instance = loop {
-        if let Some(served) = client.instance(name).await.ok().filter(InstanceStatus::is_served) {
-            break served;
-        }
-        if Instant::now() >= deadline {
-            return say("it does not serve yet; see `pollux status` for when it does");
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
+    let look = async || Ok(client.instance(name).await.ok().filter(InstanceStatus::is_served));
+    let Ok(Some(instance)) = watch::poll(ENDPOINT_PATIENCE, look, Option::is_some).await else {
+        return say("it does not serve yet; see `pollux status` for when it does");
     };
     say("it serves clients");
     tell_if_routed(&instance);
@@ -307,19 +294,19 @@ async fn wait_for(
     durability: Durability,
     mut instance: InstanceStatus,
 ) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
-    while !instance.shards.iter().all(|shard| shard.durable) {
-        if Instant::now() >= deadline {
-            bail!(Trouble::new(
-                format!(
-                    "durability of {} is to be {durability}, but its master does not go by it yet",
-                    args.name
-                ),
-                "see `pollux status`; it takes effect by itself when master and replicas are well",
-            ));
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-        instance = watch::look(client, &args.name).await?;
+    let is_durable = |instance: &InstanceStatus| instance.shards.iter().all(|shard| shard.durable);
+    if !is_durable(&instance) {
+        let look = async || watch::look(client, &args.name).await;
+        instance = watch::poll(PATIENCE, look, is_durable).await?;
+    }
+    if !is_durable(&instance) {
+        bail!(Trouble::new(
+            format!(
+                "durability of {} is to be {durability}, but its master does not go by it yet",
+                args.name
+            ),
+            "see `pollux status`; it takes effect by itself when master and replicas are healthy",
+        ));
     }
     say(format_args!("durability of {}: {durability}", args.name));
     durability_notes(durability, &instance.shards).iter().for_each(say);

@@ -13,7 +13,7 @@ use planner::placement::addresses;
 use protocol::parameters::is_without_effect;
 
 use super::access;
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args::{self, At};
 use crate::membership::host_name;
 use crate::out::{say, say_json, table, trimmed, utc};
@@ -23,9 +23,8 @@ const CHANGES_SHOWN: usize = 20;
 
 pub(super) async fn show(name: &str, at: &At, json: bool) -> Result<()> {
     let client = connect(&at.dir)?;
-    let failed = |error| unreachable(&at.dir, error);
-    let instance = client.instance(name).await.map_err(failed)?;
-    let settings = client.instance_settings(name).await.map_err(failed)?;
+    let instance = client.instance(name).await?;
+    let settings = client.instance_settings(name).await?;
     if json {
         let mut shown = serde_json::to_value(&instance)?;
         shown["settings"] = serde_json::to_value(&settings)?;
@@ -140,10 +139,9 @@ pub(super) async fn user(command: args::User) -> Result<()> {
             change(&name, ChangeUser { name: user.clone(), rules: None }, &at.dir).await?;
             say(format_args!("{name}: user {user} removed"));
         }
-        args::User::List { name, at, json } => {
-            let settings = connect(&at.dir)?.instance_settings(&name).await;
-            let settings = settings.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
+        args::User::List { name, at } => {
+            let settings = connect(&at.dir)?.instance_settings(&name).await?;
+            if at.json {
                 say_json(&users_json(&settings));
                 return Ok(());
             }
@@ -172,8 +170,7 @@ fn users_json(settings: &InstanceSettings) -> Vec<serde_json::Value> {
 
 async fn change(instance: &str, user: ChangeUser, dir: &Path) -> Result<()> {
     let request = ChangeInstance { users: vec![user], by: who(), ..ChangeInstance::default() };
-    let changed = connect(dir)?.change_instance(instance, &request).await;
-    let changed = changed.map_err(|error| unreachable(dir, error))?;
+    let changed = connect(dir)?.change_instance(instance, &request).await?;
     changed.effects.iter().for_each(|effect| say(format_args!("warning: {effect}")));
     Ok(())
 }

@@ -5,19 +5,19 @@ use api::{ChangeSpec, Spec};
 use base::text::size;
 use comfy_table::CellAlignment::Right;
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args;
-use crate::out::{say, say_json, table, trimmed};
+use crate::out::{say, show, table, trimmed};
 
 pub(crate) async fn spec(command: args::Spec) -> Result<()> {
     match command {
-        args::Spec::List { at, json } => {
+        args::Spec::List { at } => {
             let specs = connect(&at.dir)?.specs().await;
-            print(&specs.map_err(|error| unreachable(&at.dir, error))?, json);
+            print(&specs?, at.json);
         }
-        args::Spec::Show { name, at, json } => {
+        args::Spec::Show { name, at } => {
             let spec = connect(&at.dir)?.spec(&name).await;
-            print_one(&spec.map_err(|error| unreachable(&at.dir, error))?, json);
+            print_one(&spec?, at.json);
         }
         args::Spec::Set(args) => {
             let change = ChangeSpec {
@@ -29,11 +29,10 @@ pub(crate) async fn spec(command: args::Spec) -> Result<()> {
                 bandwidth: args.bandwidth,
             };
             let spec = connect(&args.at.dir)?.change_spec(&args.name, &change).await;
-            print_one(&spec.map_err(|error| unreachable(&args.at.dir, error))?, args.json);
+            print_one(&spec?, args.at.json);
         }
         args::Spec::Delete { name, at } => {
-            let left = connect(&at.dir)?.delete_spec(&name).await;
-            left.map_err(|error| unreachable(&at.dir, error))?;
+            connect(&at.dir)?.delete_spec(&name).await?;
             say(format_args!("specification {name} is removed"));
         }
     }
@@ -41,19 +40,11 @@ pub(crate) async fn spec(command: args::Spec) -> Result<()> {
 }
 
 fn print_one(spec: &Spec, json: bool) {
-    if json {
-        say_json(spec);
-    } else {
-        say(text(std::slice::from_ref(spec)));
-    }
+    show(json, spec, text(std::slice::from_ref(spec)));
 }
 
 fn print(specs: &[Spec], json: bool) {
-    if json {
-        say_json(&specs);
-    } else {
-        say(text(specs));
-    }
+    show(json, &specs, text(specs));
 }
 
 fn text(specs: &[Spec]) -> String {

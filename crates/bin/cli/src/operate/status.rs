@@ -18,7 +18,7 @@ pub(crate) async fn status(args: &args::Status) -> Result<()> {
     await_first_instance(&args.at.dir);
     let mut status = match client.status().await {
         Ok(status) => status,
-        Err(error) => return Err(health::why_unknown(&client, &args.at.dir, error).await),
+        Err(error) => return Err(health::why_unknown(&client, error).await),
     };
     if let Some(name) = &args.name {
         keep_instances(&mut status, |other| other == name);
@@ -26,7 +26,7 @@ pub(crate) async fn status(args: &args::Status) -> Result<()> {
             bail!(health::no_instance(name));
         }
     }
-    if args.json {
+    if args.at.json {
         say_json(&status);
         return Ok(());
     }

@@ -1,6 +1,5 @@
 //! `pollux config takeover`, and `pollux zone failover` without a majority: shows what would be lost, asks, and takes over.
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -12,7 +11,6 @@ use api::{
 use planner::config_recovery::model::REVISIONS_MAX;
 use tokio::time::{Instant, sleep};
 
-use super::connection::unreachable;
 use crate::args::zone::ZoneSwitch;
 use crate::out::{Trouble, say, say_json, table, trimmed};
 use crate::terminal;
@@ -28,8 +26,8 @@ pub(super) async fn take_over(
     yes: bool,
     args: &ZoneSwitch,
 ) -> Result<()> {
-    let (dir, request) = (&args.at.dir, TakeoverRequest { zone: zone.to_owned() });
-    let (address, mut plan) = preview(client, dir, &request).await?;
+    let request = TakeoverRequest { zone: zone.to_owned() };
+    let (address, mut plan) = preview(client, &request).await?;
     say(plan_text(&plan));
     if args.dry_run {
         say("nothing was done");
@@ -40,7 +38,7 @@ pub(super) async fn take_over(
         }
         let begin = Instant::now();
         let done = client.take_over(&address, &request).await;
-        let shown = std::mem::replace(&mut plan, done.map_err(|error| unreachable(dir, error))?);
+        let shown = std::mem::replace(&mut plan, done?);
         if outline(&shown) != outline(&plan) {
             say(format_args!("\nthings have changed meanwhile:\n{}", plan_text(&plan)));
         }
@@ -48,7 +46,7 @@ pub(super) async fn take_over(
         wait_for_masters(client, &plan).await?;
         say(result_text(&plan, begin.elapsed()));
     }
-    if args.json {
+    if args.at.json {
         say_json(&plan);
     }
     let is_down = |shard: &&TakeoverShard| shard.copy.is_none() && !args.dry_run;
@@ -68,12 +66,8 @@ pub(super) async fn take_over(
 }
 
 /// The plan of the surviving config server that has the newest state, with that server's address.
-async fn preview(
-    client: &Client,
-    dir: &Path,
-    request: &TakeoverRequest,
-) -> Result<(String, TakeoverPlan)> {
-    let servers = client.cluster().await.map_err(|error| unreachable(dir, error))?;
+async fn preview(client: &Client, request: &TakeoverRequest) -> Result<(String, TakeoverPlan)> {
+    let servers = client.cluster().await?;
     let mut members: Vec<_> = servers.members.iter().filter(|member| member.answers()).collect();
     members.sort_by_key(|member| member.id != servers.server);
     let mut outdated = None;
@@ -81,11 +75,11 @@ async fn preview(
         match client.preview_takeover(&member.address, request).await {
             Ok(plan) => return Ok((member.address.clone(), plan)),
             Err(error) if error.code() == Some(ErrorCode::Stale) => outdated = Some(error),
-            Err(error) => return Err(unreachable(dir, error)),
+            Err(error) => return Err(error.into()),
         }
     }
     match outdated {
-        Some(error) => Err(unreachable(dir, error)),
+        Some(error) => Err(error.into()),
         None => bail!(Trouble::new("no config server answers", "see `pollux config list`")),
     }
 }

@@ -12,9 +12,9 @@ use load::Loads;
 use screen::Screen;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args;
-use crate::out::{Trouble, say, say_json, time_of_day};
+use crate::out::{Trouble, show, time_of_day};
 
 const REFRESH: Duration = Duration::from_secs(1);
 /// Lines of a page that nobody cuts.
@@ -24,7 +24,7 @@ pub(crate) async fn top(args: args::Top) -> Result<()> {
     let args::Top { name, at, once, json } = args;
     let (dir, only) = (&at.dir, name.as_deref());
     let client = connect(dir)?;
-    let status = client.status().await.map_err(|error| unreachable(dir, error))?;
+    let status = client.status().await?;
     if let Some(name) = only
         && status.instances.iter().all(|instance| instance.name != name)
     {
@@ -36,11 +36,8 @@ pub(crate) async fn top(args: args::Top) -> Result<()> {
         // A page is worth nothing when the next one is due.
         return watch(&client.patient(Duration::ZERO), only, screen).await;
     }
-    let loads = look(&client, only).await.map_err(|error| unreachable(dir, error))?;
-    match json {
-        true => say_json(&loads),
-        false => say(loads.lines(WIDTH).join("\n")),
-    }
+    let loads = look(&client, only).await?;
+    show(json, &loads, loads.lines(WIDTH).join("\n"));
     Ok(())
 }
 

@@ -6,27 +6,19 @@ use base::text::size;
 use base::{NodeId, ShardId};
 use comfy_table::Table;
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args;
-use crate::out::{align_right, or_dash, say, say_json, table, trimmed};
+use crate::out::{align_right, or_dash, show, table, trimmed};
 
 pub(super) async fn hot(args: &args::TopKeys) -> Result<()> {
-    let asked = connect(&args.at.dir)?.hot_keys(&args.name, args.limit).await;
-    let keys = asked.map_err(|error| unreachable(&args.at.dir, error))?;
-    match args.json {
-        true => say_json(&keys),
-        false => say(hot_text(&keys)),
-    }
+    let keys = connect(&args.at.dir)?.hot_keys(&args.name, args.limit).await?;
+    show(args.at.json, &keys, hot_text(&keys));
     Ok(())
 }
 
 pub(super) async fn big(args: &args::TopKeys) -> Result<()> {
-    let asked = connect(&args.at.dir)?.big_keys(&args.name, args.limit).await;
-    let keys = asked.map_err(|error| unreachable(&args.at.dir, error))?;
-    match args.json {
-        true => say_json(&keys),
-        false => say(big_text(&keys)),
-    }
+    let keys = connect(&args.at.dir)?.big_keys(&args.name, args.limit).await?;
+    show(args.at.json, &keys, big_text(&keys));
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use api::{ErrorCode, TrustStage, TrustStatus};
 use base::{UnixMs, clock};
 use tokio::time::{Instant, sleep};
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args;
 use crate::out::{Trouble, say, say_json, table, trimmed, utc};
 
@@ -18,10 +18,10 @@ const FINGERPRINT_SHOWN: usize = 16;
 
 pub(crate) async fn trust(command: args::Trust) -> Result<()> {
     match command {
-        args::Trust::Status { at, json } => {
+        args::Trust::Status { at } => {
             let client = connect(&at.dir)?;
-            let status = client.trust().await.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
+            let status = client.trust().await?;
+            if at.json {
                 say_json(&status);
             } else if status.authorities.is_empty() {
                 say(
@@ -39,7 +39,7 @@ pub(crate) async fn trust(command: args::Trust) -> Result<()> {
                 Err(error) if error.code() == Some(ErrorCode::Conflict) => {
                     say("the authority is being replaced already; waiting for it ...");
                 }
-                Err(error) => return Err(unreachable(&at.dir, error)),
+                Err(error) => return Err(error.into()),
             }
             wait(&client, Duration::from_secs(timeout)).await
         }

@@ -9,7 +9,7 @@ use api::{
     UpgradeStage, UpgradeStatus, routes,
 };
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::{package, watch};
 use crate::args::upgrade::{Upgrade, UpgradeCommand};
 use crate::moment::span;
@@ -17,23 +17,22 @@ use crate::out::{Trouble, say, say_json, table, trimmed, utc};
 
 pub(crate) async fn upgrade(args: &Upgrade) -> Result<()> {
     let client = connect(&args.at.dir)?;
-    let failed = |error| unreachable(&args.at.dir, error);
     let command = match (&args.command, &args.to) {
         (None, Some(path)) => return begin(&client, args, path).await,
         (Some(command), None) => command,
         _ => bail!(Trouble::usage("give either --to or a command", "see `pollux upgrade --help`")),
     };
     match command {
-        UpgradeCommand::Status { json: true } => say_json(&status(&client).await.map_err(failed)?),
-        UpgradeCommand::Status { json: false } => show(&client).await.map_err(failed)?,
+        UpgradeCommand::Status { json: true } => say_json(&status(&client).await?),
+        UpgradeCommand::Status { json: false } => show(&client).await?,
         UpgradeCommand::Finish => {
-            client.call(routes::FINISH_UPGRADE, &[], &()).await.map_err(failed)?;
+            client.call(routes::FINISH_UPGRADE, &[], &()).await?;
             say("the upgrade is finished, and the features of the new program are on");
         }
         UpgradeCommand::Back => {
-            let job = client.call(routes::UPGRADE_BACK, &[], &()).await.map_err(failed)?;
+            let job = client.call(routes::UPGRADE_BACK, &[], &()).await?;
             watch::operation(&client, job.id, false).await?;
-            if status(&client).await.map_err(failed)?.stage == Some(UpgradeStage::Trial) {
+            if status(&client).await?.stage == Some(UpgradeStage::Trial) {
                 let text = "the upgrade was complete before it could be stopped";
                 bail!(Trouble::new(text, "run `pollux upgrade back` again"));
             }
@@ -46,7 +45,7 @@ pub(crate) async fn upgrade(args: &Upgrade) -> Result<()> {
                 true => client.call(routes::REMOVE_WINDOW, &[], &()).await,
                 false => client.call(routes::SET_WINDOW, &[], &window).await,
             };
-            say(window_text(changed.map_err(failed)?.window.as_ref()));
+            say(window_text(changed?.window.as_ref()));
         }
     }
     Ok(())
@@ -57,7 +56,6 @@ async fn status(client: &Client) -> Result<UpgradeStatus, ClientError> {
 }
 
 async fn begin(client: &Client, args: &Upgrade, path: &Path) -> Result<()> {
-    let failed = |error| unreachable(&args.at.dir, error);
     let program = package::program_in(path, args.sha256.as_ref())?;
     let sha256 = programs::sha256_of(program.as_slice())?;
     say(format_args!("the program has the SHA-256 {}", sha256.as_str()));
@@ -65,11 +63,11 @@ async fn begin(client: &Client, args: &Upgrade, path: &Path) -> Result<()> {
     match status(client).await {
         Err(error) if error.code() == Some(ErrorCode::NotFound) => bail!(Trouble::new(
             "the cluster runs a version without `pollux upgrade`",
-            "upgrade host by host this time: see \"By hand\" in docs/guides/upgrade.md",
+            "upgrade host by host this time: see \"By hand\" in `pollux help upgrade`",
         )),
-        found => drop(found.map_err(failed)?),
+        found => drop(found?),
     }
-    upload(client, &sha256, &program).await.map_err(failed)?;
+    upload(client, &sha256, &program).await?;
     let request = UpgradeRequest {
         sha256,
         finish_after_seconds: args.finish_after,
@@ -78,11 +76,11 @@ async fn begin(client: &Client, args: &Upgrade, path: &Path) -> Result<()> {
     };
     let asked = client.call(routes::UPGRADE, &[], &request).await;
     if args.no_wait {
-        let id = asked.map_err(failed)?.id;
+        let id = asked?.id;
         say(format_args!("the upgrade has begun; `pollux operation wait {id}` follows it"));
         return Ok(());
     }
-    say(watch::result::<String>(client, &args.at.dir, asked, false).await?);
+    say(watch::result::<String>(client, asked, false).await?);
     // The upgrade has succeeded, whether this advice can be given or not.
     if let Ok(status @ UpgradeStatus { stage: Some(_), .. }) = status(client).await {
         say(stage_text(&status));

@@ -8,11 +8,11 @@ use api::{
     ApiToken, ChangePerson, CreateLink, CreateToken, ErrorCode, Link, OpenSession, Person, Settings,
 };
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::address;
 use crate::args::{self, user as options};
 use crate::membership::Membership;
-use crate::out::{Trouble, say, say_json, table, trimmed, utc};
+use crate::out::{Trouble, say, say_json, show, table, trimmed, utc};
 use crate::terminal::ask_new_password;
 
 const PASSWORD_VARIABLE: &str = "POLLUX_PASSWORD";
@@ -21,24 +21,21 @@ const NO_TERMINAL: &str = "give it with --password-file FILE, or in the variable
 pub(crate) async fn user(command: args::Person) -> Result<()> {
     match command {
         args::Person::Add(args) => add(args).await,
-        args::Person::List { at, json } => {
-            let people = connect(&at.dir)?.people().await;
-            let people = people.map_err(|error| unreachable(&at.dir, error))?;
-            print(&people, json, people_text);
+        args::Person::List { at } => {
+            let people = connect(&at.dir)?.people().await?;
+            print(&people, at.json, people_text);
             Ok(())
         }
         args::Person::Set(args) => set(args).await,
         args::Person::Delete { name, at } => {
-            let removed = connect(&at.dir)?.delete_person(&name).await;
-            let person = removed.map_err(|error| unreachable(&at.dir, error))?;
+            let person = connect(&at.dir)?.delete_person(&name).await?;
             say(format_args!("{} is removed, and signed out everywhere", person.name));
             Ok(())
         }
-        args::Person::Link { name, at, expires, json } => {
+        args::Person::Link { name, at, expires } => {
             let client = connect(&at.dir)?;
-            let link = client.create_link(&CreateLink { name, seconds: expires }).await;
-            let link = link.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
+            let link = client.create_link(&CreateLink { name, seconds: expires }).await?;
+            if at.json {
                 say_json(&link);
                 return Ok(());
             }
@@ -51,14 +48,14 @@ pub(crate) async fn user(command: args::Person) -> Result<()> {
             say(format_args!("{name} signs in with it once, until {}", utc(until_ms.0)));
             Ok(())
         }
-        args::Person::Sessions { at, end, json } => {
+        args::Person::Sessions { at, end } => {
             let client = connect(&at.dir)?;
             let sessions = match end {
                 Some(id) => client.end_session(&id).await,
                 None => client.sessions().await,
             };
-            let sessions = sessions.map_err(|error| unreachable(&at.dir, error))?;
-            print(&sessions, json, sessions_text);
+            let sessions = sessions?;
+            print(&sessions, at.json, sessions_text);
             Ok(())
         }
         args::Person::Token(command) => token(command).await,
@@ -67,11 +64,7 @@ pub(crate) async fn user(command: args::Person) -> Result<()> {
 }
 
 fn print<T: serde::Serialize>(list: &[T], json: bool, text: fn(&[T]) -> String) {
-    if json {
-        say_json(&list);
-    } else {
-        say(text(list));
-    }
+    show(json, &list, text(list));
 }
 
 /// A password that was given, or is asked for.
@@ -93,7 +86,7 @@ async fn add(args: options::AddPerson) -> Result<()> {
             bail!(Trouble::new(format!("there is a user {} already", person.name), remedy));
         }
         Err(error) if error.code() == Some(ErrorCode::NotFound) => {}
-        Err(error) => return Err(unreachable(dir, error)),
+        Err(error) => return Err(error.into()),
     }
     let password = match args.no_password {
         true => None,
@@ -106,8 +99,7 @@ async fn add(args: options::AddPerson) -> Result<()> {
         instances: Some(args.instances),
         sees_data: Some(!args.no_data),
     };
-    let person = client.set_person(&args.name, &change).await;
-    let person = person.map_err(|error| unreachable(dir, error))?;
+    let person = client.set_person(&args.name, &change).await?;
     say(people_text(std::slice::from_ref(&person)));
     say(match person.has_password {
         true => format!("{} signs in at {}/", person.name, console(dir, &client).await?),
@@ -117,9 +109,9 @@ async fn add(args: options::AddPerson) -> Result<()> {
 }
 
 async fn set(args: options::SetPerson) -> Result<()> {
-    let (client, dir) = (connect(&args.at.dir)?, &args.at.dir);
+    let client = connect(&args.at.dir)?;
     // Only `add` makes somebody new, so that a slip of the finger does not.
-    let person = client.person(&args.name).await.map_err(|error| unreachable(dir, error))?;
+    let person = client.person(&args.name).await?;
     let password = args.password.map(|given| password(given, &person.name)).transpose()?;
     let change = ChangePerson {
         role: args.role,
@@ -128,8 +120,7 @@ async fn set(args: options::SetPerson) -> Result<()> {
         instances: (args.all_instances || !args.instances.is_empty()).then_some(args.instances),
         sees_data: args.data,
     };
-    let person = client.set_person(&person.name, &change).await;
-    let person = person.map_err(|error| unreachable(dir, error))?;
+    let person = client.set_person(&person.name, &change).await?;
     say(people_text(&[person]));
     Ok(())
 }
@@ -144,9 +135,8 @@ async fn token(command: options::Token) -> Result<()> {
                 sees_data: args.data,
                 seconds: args.expires,
             };
-            let created = connect(&args.at.dir)?.create_token(&request).await;
-            let created = created.map_err(|error| unreachable(&args.at.dir, error))?;
-            if args.json {
+            let created = connect(&args.at.dir)?.create_token(&request).await?;
+            if args.at.json {
                 say_json(&created);
                 return Ok(());
             }
@@ -156,16 +146,14 @@ async fn token(command: options::Token) -> Result<()> {
                 utc(created.status.until_ms.0)
             ));
         }
-        options::Token::List { at, json } => {
-            let tokens = connect(&at.dir)?.tokens().await;
-            let tokens = tokens.map_err(|error| unreachable(&at.dir, error))?;
-            print(&tokens, json, tokens_text);
+        options::Token::List { at } => {
+            let tokens = connect(&at.dir)?.tokens().await?;
+            print(&tokens, at.json, tokens_text);
         }
         options::Token::Delete { id, at } => {
             // The whole token may be given as well; its secret part is not needed.
             let id = id.split('.').next().unwrap_or_default();
-            let left = connect(&at.dir)?.delete_token(id).await;
-            let left = left.map_err(|error| unreachable(&at.dir, error))?;
+            let left = connect(&at.dir)?.delete_token(id).await?;
             say(format_args!("nobody gets in with token {id} any more; {} are left", left.len()));
         }
     }
@@ -175,13 +163,13 @@ async fn token(command: options::Token) -> Result<()> {
 async fn open_reading(is_open: bool, at: &args::At) -> Result<()> {
     let client = connect(&at.dir)?;
     let settings = Settings { open_reading: Some(is_open), ..Settings::default() };
-    client.set(&settings).await.map_err(|error| unreachable(&at.dir, error))?;
+    client.set(&settings).await?;
     if is_open {
         say("everybody who reaches the config servers may read the API");
         return Ok(());
     }
     say("reading the API takes a sign-in, a token or the cluster's secret");
-    let ways = client.sign_in_ways().await.map_err(|error| unreachable(&at.dir, error))?;
+    let ways = client.sign_in_ways().await?;
     if !ways.password && ways.openid.is_none() {
         say(
             "note: nobody can sign in yet; `pollux user add NAME --role administrator` adds somebody",

@@ -10,9 +10,9 @@ use api::{HostStatus, HostWord, NodeStatus, ShardStatus, StateWord};
 use base::{NodeId, ShardId};
 use serde::Serialize;
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args;
-use crate::out::{Trouble, say, say_json, table, trimmed};
+use crate::out::{Trouble, show, table, trimmed};
 
 /// Between two looks at the status.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -51,8 +51,7 @@ pub(super) async fn verify(args: &args::Verify) -> Result<()> {
     let deadline = Instant::now() + Duration::from_secs(args.timeout);
     let mut round = 1;
     let rows = loop {
-        let ordered =
-            client.verify(&args.name).await.map_err(|error| unreachable(&args.at.dir, error))?;
+        let ordered = client.verify(&args.name).await?;
         let mut orders = ordered.orders;
         // Config servers of an earlier version name one shard.
         orders.entry(ordered.shard).or_insert(ordered.order);
@@ -65,11 +64,7 @@ pub(super) async fn verify(args: &args::Verify) -> Result<()> {
         }
         round += 1;
     };
-    if args.json {
-        say_json(&rows);
-    } else {
-        say(text(&rows));
-    }
+    show(args.at.json, &rows, text(&rows));
     let not_equal = rows.iter().filter(|row| row.verdict != Verdict::Equal).count();
     if not_equal > 0 {
         bail!(Trouble::new(
@@ -93,7 +88,7 @@ async fn outcome(
     let mut told = Instant::now();
     let mut said = None;
     loop {
-        let status = client.status().await.map_err(|error| unreachable(&args.at.dir, error))?;
+        let status = client.status().await?;
         let found = status.instances.into_iter().find(|instance| instance.name == args.name);
         let shards = found.map(|instance| instance.shards).unwrap_or_default().into_iter();
         let with_order = |mut shard: ShardStatus| {
@@ -121,7 +116,7 @@ async fn outcome(
         }
         let percent = waits_for.iter().filter_map(|node| node.scrub.percent).min();
         let is_time = io::stderr().is_terminal() || told.elapsed() >= TELL_EVERY;
-        if !args.json && said != percent && is_time {
+        if !args.at.json && said != percent && is_time {
             (said, told) = (percent, Instant::now());
             eprintln!("comparing: {} %", percent.unwrap_or(0));
         }

@@ -1,6 +1,5 @@
 //! Waits for requested work, and shows its progress. The work continues even if this command is interrupted.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
@@ -9,7 +8,6 @@ use api::progress::Progress;
 use api::{ApiError, InstanceStatus, JobResult, JobStatus, OperationStatus};
 use serde::de::DeserializeOwned;
 
-use super::connection::unreachable;
 use crate::out::{Trouble, say, say_error};
 
 /// How long the config servers may be without a leader before a command stops waiting.
@@ -59,8 +57,12 @@ async fn follow<T>(
             say(&text);
             (printed, printed_at) = (text, Instant::now());
         }
-        tokio::time::sleep((begun.elapsed() / 16).clamp(FIRST_LOOKS, LOOK_EVERY)).await;
+        pause(begun).await;
     }
+}
+
+async fn pause(begun: Instant) {
+    tokio::time::sleep((begun.elapsed() / 16).clamp(FIRST_LOOKS, LOOK_EVERY)).await;
 }
 
 /// Ends a wait at Ctrl-C, and says how to go on. `id`: the operation, if there is one.
@@ -73,6 +75,22 @@ async fn or_ctrl_c<T>(id: Option<u64>, wait: impl Future<Output = Result<T>>) ->
                 format!("`pollux operation wait {id}` waits again, and `pollux operation cancel {id}` stops it")
             }),
         )),
+    }
+}
+
+/// Repeats `look` until `is_done` holds for its answer, or `patience` is over. Returns the last answer.
+pub(super) async fn poll<T>(
+    patience: Duration,
+    mut look: impl AsyncFnMut() -> Result<T>,
+    is_done: impl Fn(&T) -> bool,
+) -> Result<T> {
+    let begun = Instant::now();
+    loop {
+        let answer = look().await?;
+        if is_done(&answer) || begun.elapsed() >= patience {
+            return Ok(answer);
+        }
+        pause(begun).await;
     }
 }
 
@@ -134,11 +152,10 @@ pub(super) async fn change(
 /// Waits for the result of a request that was answered with 202. Uses `/v1/jobs`, which config servers of 0.2.0 have too.
 pub(super) async fn result<T: DeserializeOwned>(
     client: &Client,
-    dir: &Path,
     asked: Result<JobStatus, ClientError>,
     is_quiet: bool,
 ) -> Result<T> {
-    let first = asked.map_err(|error| unreachable(dir, error))?;
+    let first = asked?;
     let (id, mut first) = (first.id, Some(first));
     let look = async || {
         let JobStatus { percent, doing, result, .. } = match first.take() {

@@ -7,22 +7,17 @@ use api::{
 };
 use serde_json::Value;
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::{takeover, watch};
 use crate::args::zone::{ZoneCommand, ZoneFailover, ZoneSwitch};
-use crate::out::{Trouble, keep_for_json, say, say_json, table, trimmed};
+use crate::out::{Trouble, keep_for_json, say, say_json, show, table, trimmed};
 use crate::terminal;
 
 pub(crate) async fn zone(command: ZoneCommand) -> Result<()> {
     match command {
-        ZoneCommand::List { at, json } => {
-            let zones = connect(&at.dir)?.call(routes::ZONES, &[], &()).await;
-            let zones = zones.map_err(|error| unreachable(&at.dir, error))?;
-            if json {
-                say_json(&zones)
-            } else {
-                say(zones_text(&zones))
-            }
+        ZoneCommand::List { at } => {
+            let zones = connect(&at.dir)?.call(routes::ZONES, &[], &()).await?;
+            show(at.json, &zones, zones_text(&zones));
             Ok(())
         }
         ZoneCommand::Failover(args) => failover(&args).await,
@@ -32,13 +27,12 @@ pub(crate) async fn zone(command: ZoneCommand) -> Result<()> {
 
 async fn failover(failover: &ZoneFailover) -> Result<()> {
     let ZoneFailover { zone, yes, switch: args } = failover;
-    if args.json {
+    if args.at.json {
         keep_for_json();
     }
     let client = connect(&args.at.dir)?;
     let ask = async |request| client.call(routes::ZONE_FAILOVER, &[("zone", zone)], &request).await;
-    let failed = |error| unreachable(&args.at.dir, error);
-    if majority::losses_left(&client.cluster().await.map_err(failed)?).is_none() {
+    if majority::losses_left(&client.cluster().await?).is_none() {
         return takeover::take_over(&client, zone, *yes, args).await;
     }
     let plan = match ask(SwitchZones { dry_run: true, accept_data_loss: false }).await {
@@ -46,7 +40,7 @@ async fn failover(failover: &ZoneFailover) -> Result<()> {
         Err(ClientError::Leaderless { .. }) => {
             return takeover::take_over(&client, zone, *yes, args).await;
         }
-        plan => plan.map_err(failed)?,
+        plan => plan?,
     };
     say(plan_text(&plan.moves));
     if args.dry_run {
@@ -57,20 +51,19 @@ async fn failover(failover: &ZoneFailover) -> Result<()> {
         bail!(Trouble::new("nothing was changed", "--yes goes on, and accepts the loss"));
     }
     let request = SwitchZones { dry_run: false, accept_data_loss: loses || *yes };
-    finish(&client, args, &ask(request).await.map_err(failed)?).await
+    finish(&client, args, &ask(request).await?).await
 }
 
 const FORCED_WARNING: &str = "Writes will be lost. A master that is only cut off serves its own clients until its zone returns, \
                               and those writes are then set aside.";
 
 async fn failback(args: &ZoneSwitch) -> Result<()> {
-    if args.json {
+    if args.at.json {
         keep_for_json();
     }
     let client = connect(&args.at.dir)?;
     let request = SwitchZones { dry_run: args.dry_run, accept_data_loss: false };
-    let plan = client.call(routes::ZONE_FAILBACK, &[], &request).await;
-    let plan = plan.map_err(|error| unreachable(&args.at.dir, error))?;
+    let plan = client.call(routes::ZONE_FAILBACK, &[], &request).await?;
     if !plan.moves.is_empty() {
         say(plan_text(&plan.moves));
     }
@@ -89,7 +82,7 @@ async fn finish(client: &Client, args: &ZoneSwitch, plan: &ZonePlan) -> Result<(
         None if args.dry_run => say("nothing was changed"),
         None => say("the masters move within minutes: see `pollux zone list`"),
     }
-    if args.json {
+    if args.at.json {
         say_json(plan);
     }
     Ok(())

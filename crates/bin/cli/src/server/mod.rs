@@ -167,7 +167,7 @@ fn greet(config: &Config) {
     let without_effect = config.without_effect();
     if !without_effect.is_empty() {
         warn!(
-            "These settings have no effect here, docs/reference/settings.md says why: {}",
+            "These settings have no effect here, `pollux help settings` says why: {}",
             without_effect.join(", ")
         );
     }

@@ -93,7 +93,7 @@ async fn check_not_called(dir: &Path, layout: &Layout) -> Result<()> {
         ),
         format!(
             "mount the volume, or name the right --dir. If the disk is lost, run `pollux host remove {} --lost` on another host \
-             and join again (docs/guides/hosts.md). --new-cluster founds a new cluster anyway",
+             and join again (`pollux help hosts`). --new-cluster founds a new cluster anyway",
             layout.host
         ),
     ))

@@ -41,7 +41,8 @@ pub(super) fn check_params(
     layout: &Layout,
     params: &BTreeMap<String, String>,
 ) -> Result<Option<u16>, Trouble> {
-    let refused = |why| Trouble::usage(why, "docs/reference/settings.md names the parameters of an instance");
+    let refused =
+        |why| Trouble::usage(why, "`pollux help settings` names the parameters of an instance");
     let valid = request(layout, params.clone()).validate();
     valid.map_err(|error| refused(error.to_string()))?;
     let params = first_params(params).map_err(refused)?;

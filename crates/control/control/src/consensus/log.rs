@@ -217,7 +217,7 @@ fn decode_entry(bytes: &[u8]) -> io::Result<Entry> {
     serde_json::from_slice(bytes).map_err(|error| {
         let text = match error.is_data() {
             true => format!(
-                "a newer version of Pollux has written this log: start that version again, or see \"Roll back\" in docs/guides/upgrade.md ({error})"
+                "a newer version of Pollux has written this log: start that version again, or see `pollux help rollback` ({error})"
             ),
             false => format!("an entry of the Raft log is damaged: {error}"),
         };

@@ -30,11 +30,11 @@ const PROBLEM_MS_MAX: u64 = 60_000;
 const FAILED_COUNT_MAX: u64 = 100;
 /// The longest wait for a side to confirm that it takes writes.
 const OPEN_MAX: Duration = Duration::from_secs(15);
-/// The longest look at the old server within a request, for which a client waits 10 s.
+/// The longest look at the source within a request, for which a client waits 10 s.
 pub(crate) const LOOK_MAX: Duration = Duration::from_secs(5);
 const UNCONFIRMED: &str = "the source may still refuse writes with NOREPLICAS. If so, send its masters and replicas \
     CONFIG SET min-replicas-to-write 0, and CONFIG REWRITE if their redis.conf has that setting";
-const FENCED: &str = "the old server refuses writes until it restarts. To end that, send its masters and replicas \
+const FENCED: &str = "the source refuses writes until it restarts. To end that, send its masters and replicas \
     CONFIG SET min-replicas-to-write 0, and CONFIG REWRITE if their redis.conf has that setting, which outlasts a restart";
 pub(crate) const DATABASES: &str = "databases";
 pub(crate) const DATABASES_DEFAULT: u32 = 16;
@@ -63,7 +63,7 @@ pub(crate) async fn survey(
     })
 }
 
-/// Looks at the clients and the rights at the old server. A server that cannot be asked gives a warning, and holds nothing up.
+/// Looks at the clients and the rights at the source. A server that cannot be asked gives a warning, and holds nothing up.
 pub(crate) async fn consequences(
     controller: &Controller,
     migration: &Migration,
@@ -77,7 +77,7 @@ pub(crate) async fn consequences(
         Ok(Err(error)) => error.message,
         Err(_) => "no answer came in time".to_owned(),
     };
-    vec![format!("the clients and rights at the old server were not checked: {why}")]
+    vec![format!("the clients and rights at the source were not checked: {why}")]
 }
 
 /// The obstacle if the instance lacks the database `db`.
@@ -273,7 +273,7 @@ fn why_closed(
     (!is_open).then_some("not every master of the instance takes writes yet: see `pollux status`")
 }
 
-/// The old server was fenced once, and the process has not confirmed the newest order.
+/// The source was fenced once, and the process has not confirmed the newest order.
 fn may_be_fenced(state: &State, observed: &Observed, name: &str, now: Tick) -> bool {
     let confirmed =
         view::progress(state, observed, name, now).map(|progress| progress.fenced_order);
@@ -281,7 +281,7 @@ fn may_be_fenced(state: &State, observed: &Observed, name: &str, now: Tick) -> b
 }
 
 fn events_note(migration: &Migration) -> Option<String> {
-    let note = "the old server still sends keyspace events. To end that: CONFIG SET notify-keyspace-events \"\"";
+    let note = "the source still sends keyspace events. To end that: CONFIG SET notify-keyspace-events \"\"";
     migration.enables_events.then(|| note.to_owned())
 }
 
@@ -306,7 +306,7 @@ pub(crate) fn notes_at_end(
     let fence = match migration.fence() {
         // A user may have admitted the writers by hand.
         Some(true) if migration.paused.is_some() => Some(
-            "the migration was paused. If the old server still refuses writes: CONFIG SET min-replicas-to-write 0",
+            "the migration was paused. If the source still refuses writes: CONFIG SET min-replicas-to-write 0",
         ),
         Some(true) => Some(FENCED),
         _ => may_be_fenced(state, observed, name, now).then_some(UNCONFIRMED),

@@ -338,7 +338,7 @@ pub(super) async fn load(runner: &Runner, restore: &Restore) -> Result<(), ApiEr
     };
     runner.report(PLANNED, &why)?;
     let error = conflict(format!("the data cannot be restored: {why}; {left}")).hint(
-        "`pollux backup list` shows what else there is; another time may come from another image",
+        "`pollux backup list` shows what else there is; another time may come from another snapshot",
     );
     let restore = Box::new(Restore { hosts: joined.hosts, ..restore.clone() });
     let error = (!has_copy).then_some(error);

@@ -134,7 +134,7 @@ async fn start(
     Ok(Json(plan))
 }
 
-/// A worker looks at both sides, because the hosts are the machines that must reach the old server.
+/// A worker looks at both sides, because the hosts are the machines that must reach the source.
 async fn survey(app: &App, name: &str, request: &StartMigration) -> Result<Survey, ApiError> {
     let controller = &app.controller;
     match &request.create {
@@ -185,7 +185,7 @@ fn with_databases(
         let count = needed.min(DATABASES_MAX.into());
         if count < needed {
             survey.plan.warnings.push(format!(
-                "the old server has {needed} databases, and an instance at most {count}: \
+                "the source has {needed} databases, and an instance at most {count}: \
                  keys in database {count} and above cannot be copied, and --db leaves them out"
             ));
         }
@@ -233,7 +233,7 @@ async fn change(
     Ok(Json(()))
 }
 
-/// A login that the old server refuses changes nothing. While that server is down, any login is taken.
+/// A login that the source refuses changes nothing. While that server is down, any login is taken.
 async fn set_login(
     State(app): State<App>,
     Path(name): Path<String>,
@@ -315,7 +315,8 @@ fn check_possible(app: &App, name: &str, change: MigrationChange) -> Result<(), 
 
 fn check_filter(migration: &Migration, request: &SwitchMigration) -> Result<(), ApiError> {
     if !migration.options.filter.is_all() && !request.writers_stopped && !request.stop_all_writers {
-        let text = "the migration has a filter, and the old server can only refuse the writes to all its keys";
+        let text =
+            "the migration has a filter, and the source can only refuse the writes to all its keys";
         let hint = "stop the writers of the selected keys and say --writers-stopped, or say --stop-all-writers";
         return Err(ApiError::new(ErrorCode::Conflict, text).hint(hint));
     }
@@ -330,7 +331,7 @@ async fn back(
 ) -> JobAnswer {
     let request: SwitchMigration = parse_or_default(&body)?;
     if request.finish || request.writers_stopped || request.stop_all_writers {
-        return Err(invalid("the way back takes only `force` and `timeout_ms`").into());
+        return Err(invalid("a rollback takes only `force` and `timeout_ms`").into());
     }
     switch(&app, &actor, &name, request, true).await
 }

@@ -173,7 +173,9 @@ fn who_may(route: &Route) -> String {
         Rule::Data(role) => {
             format!("Needs the role {role}, or a higher one, and the right to see data.")
         }
-        Rule::Newcomer => "For whoever has what the body asks for.".to_owned(),
+        Rule::Newcomer => {
+            "For a caller with the token or password that the body asks for.".to_owned()
+        }
         Rule::Process => "For processes of the cluster.".to_owned(),
     };
     let where_to =
@@ -226,6 +228,26 @@ mod tests {
 
     use super::super::table;
     use super::*;
+
+    #[test]
+    fn the_page_is_current() {
+        let routes = table().1;
+        let mut sorted = Vec::from_iter(routes.all().iter().filter(|route| is_described(route)));
+        sorted.sort_by_key(|route| route.path);
+        let mut page = "\n## Requests\n\n| request | does | who may |\n|---|---|---|\n".to_owned();
+        for route @ Route { method, path, summary, query, .. } in sorted {
+            let names = Vec::from_iter(query.iter().map(|it| format!("`{}`", it.name))).join(", ");
+            let takes = if names.is_empty() { names } else { format!(". Query: {names}") };
+            page += &format!("| `{method} {path}` | {summary}{takes} | {} |\n", who_may(route));
+        }
+        page += "\n## Errors\n\n| code | status and meaning |\n|---|---|\n";
+        let codes = &document(routes.all())["components"]["schemas"]["ErrorCode"]["oneOf"];
+        for code in codes.as_array().unwrap() {
+            let [name, meaning] = ["const", "description"].map(|it| code[it].as_str().unwrap());
+            page += &format!("| `{name}` | {meaning} |\n");
+        }
+        ::tidy::pages::check("reference/rest.md", &page);
+    }
 
     /// Calls `look` for each object of the document.
     fn visit(part: &Value, look: &mut impl FnMut(&Map<String, Value>)) {

@@ -119,7 +119,7 @@ fn check_sound(app: &App, id: &str) -> Result<(), ApiError> {
     let why = check.why.map_or(String::new(), |why| format!(": {why}"));
     let text = format!("backup {id} is damaged{why}");
     Err(ApiError::new(ErrorCode::Conflict, text).hint(
-        "`pollux backup list` shows others; with --at the data may come from an older image and the log",
+        "`pollux backup list` shows others; with --at the data may come from an older snapshot and the log",
     ))
 }
 

@@ -191,7 +191,7 @@ impl Redaction {
         }
     }
 
-    /// Hides a field of an old server that may hold a misplaced password: the user, or an address with more than a host and a port.
+    /// Hides a field of a source that may hold a misplaced password: the user, or an address with more than a host and a port.
     fn hide_login(&mut self, name: &str, value: &mut Value) {
         match (name, &mut *value) {
             (_, Value::Array(items)) => items.iter_mut().for_each(|it| self.hide_login(name, it)),

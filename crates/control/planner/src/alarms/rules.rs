@@ -1,4 +1,4 @@
-//! table: the rules that are preset, in the order in which people see them. docs/reference/alarms.md shows them.
+//! table: the rules that are preset, in the order in which people see them. docs/reference/alarm-rules.md shows them.
 //!
 //! In texts NAME stands for the instance and HOST for the host. Names never change: people name them in silences, and dashboards
 //! go by them.
@@ -201,7 +201,7 @@ pub const RULES: &[Rule] = &[
         seconds: 5,
         is_in_status: true,
         about: "a migration is paused or interrupted, or cannot copy some keys",
-        means: "The side that follows lacks writes. A cutover, or the way back, would be refused.",
+        means: "The side that follows lacks writes. A cutover, or a rollback, would be refused.",
         advice: "`pollux migrate status NAME` names the cause and the keys.",
         look: instances::migration_stalled,
         ..PLAIN
@@ -465,7 +465,7 @@ pub const RULES: &[Rule] = &[
         over_seconds: 30,
         is_in_status: true,
         about: "the clock of a host is 10 s off those of most others, or was set",
-        means: "Keys with a deadline (EXPIREAT) may expire early or late. Far off, certificates are not accepted.",
+        means: "Keys with an expiry time (EXPIREAT) may expire early or late. Far off, certificates are not accepted.",
         advice: "Let NTP keep the clocks of all hosts right.",
         look: hosts::clock_wrong,
         ..OF_CLUSTER

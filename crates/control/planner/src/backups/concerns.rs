@@ -142,7 +142,7 @@ fn why_behind(
     let waited_ms = waiting.map(|shard| observed.backups.silent_ms(*shard, now)).max().unwrap_or(0);
     if waited_ms >= BEGIN_MS {
         return Some(format!(
-            "its archive has not begun after {} min, so nothing can be restored: the first image is not in the store yet",
+            "its archive has not begun after {} min, so nothing can be restored: the first snapshot is not in the store yet",
             waited_ms / MINUTE_MS
         ));
     }

@@ -86,7 +86,7 @@ pub fn check_store(store: &str) -> Result<(), String> {
     };
     if place.contains(['@', '?']) {
         return Err(
-            "a store is named without credentials: each host has these in its environment or in a file, see docs/guides/backup.md"
+            "a store is named without credentials: each host has these in its environment or in a file, see `pollux help stores`"
                 .into(),
         );
     }

@@ -35,7 +35,10 @@ pub fn of(phase: &GlobalPhase, region: Option<Region<'_>>) -> Result<Progress<St
                 return Ok(Progress::Waiting(99, why));
             }
             let metrics = region.report().metrics;
-            let mut text = format!("instance {instance} is region {} of {name}", global.region());
+            let mut text = format!(
+                "{instance} has joined global instance `{name}` as region {}",
+                global.region()
+            );
             if metrics.set_aside > 0 {
                 let (count, files) = (metrics.set_aside, metrics.set_aside_files.join(", "));
                 text += &format!("; {count} of its values were replaced, and are kept in {files}");

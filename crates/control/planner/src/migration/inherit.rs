@@ -1,4 +1,4 @@
-//! The parameters and users that an instance takes over from the old server. The instance's own settings stay.
+//! The parameters and users that an instance takes over from the source. The instance's own settings stay.
 
 use api::{ChangeUser, OldServer, Survey};
 use base::RedisVersion;
@@ -66,7 +66,7 @@ pub fn settings<'a>(
     wanted
 }
 
-/// The warnings about all that the old server has, and the instance lacks after [`settings`].
+/// The warnings about all that the source has, and the instance lacks after [`settings`].
 pub fn omissions(
     state: &State,
     instance: &Instance,
@@ -79,7 +79,7 @@ pub fn omissions(
         let share =
             survey.maxmemory.div_ceil(instance.shards.len().max(1) as u64).div_ceil(1 << 20);
         warnings.push(format!(
-            "the old server's maxmemory is not taken over: {name} evicts nothing, and can grow until its host is full. \
+            "the source's maxmemory is not taken over: {name} evicts nothing, and can grow until its host is full. \
              For the same bound: `pollux instance set {name} maxmemory={share}mb`"
         ));
     }
@@ -87,7 +87,7 @@ pub fn omissions(
     let own = own.unwrap_or(RedisVersion::BASELINE).release();
     if let Some(nearest) = nearest_version(&survey.version).filter(|nearest| *nearest != own) {
         warnings.push(format!(
-            "{name} answers as Redis {own}, and the old server as {}: some replies differ. \
+            "{name} answers as Redis {own}, and the source as {}: some replies differ. \
              For the old replies: `pollux instance set {name} --redis-version {nearest}`",
             survey.version
         ));
@@ -100,7 +100,7 @@ pub fn omissions(
     warnings
 }
 
-/// Names the settings, users and disabled commands that the instance does not share with the old server.
+/// Names the settings, users and disabled commands that the instance does not share with the source.
 fn safeguards(
     instance: &Instance,
     values: &Values,
@@ -125,18 +125,18 @@ fn safeguards(
     dropped.retain(|name, value| !is_kept(name, value));
     if dropped.get("appendfsync").is_some_and(|value| value == "always") {
         warnings.push(format!(
-            "the old server has appendfsync always, and {name} replies before a write is on its disk. \
+            "the source has appendfsync always, and {name} replies before a write is on its disk. \
              For the same safeguard: `pollux instance set {name} appendfsync=always`"
         ));
     }
     if (server.tls.is_some() || dropped.contains_key("tls-port")) && !is_kept("tls-port", "") {
         warnings.push(format!(
-            "clients of the old server use TLS, and {name} has no TLS port. A new instance gets one with --set tls-port=N"
+            "clients of the source use TLS, and {name} has no TLS port. A new instance gets one with --set tls-port=N"
         ));
     }
     if !survey.disabled_commands.is_empty() {
         warnings.push(format!(
-            "the old server has renamed or disabled these commands, and {name} has them under their usual names: {}. \
+            "the source has renamed or disabled these commands, and {name} has them under their usual names: {}. \
              To take one away: `pollux instance user set {name} default -{}`",
             survey.disabled_commands.join(", "),
             survey.disabled_commands[0].to_ascii_lowercase()
@@ -155,7 +155,7 @@ fn safeguards(
     for (what, names) in [("users", lacking), ("settings", dropped)] {
         if !names.is_empty() {
             warnings.push(format!(
-                "{what} of the old server that are not taken over: {}",
+                "{what} of the source that are not taken over: {}",
                 names.join(", ")
             ));
         }

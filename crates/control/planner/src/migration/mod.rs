@@ -1,7 +1,7 @@
-//! Migrations between an old server and an instance.
+//! Migrations between a source and an instance.
 //!
 //! ```text
-//!   Start --> old server writes --Begin(Prepare), Drain, Switch--> instance writes --End-->
+//!   Start --> source writes --Begin(Prepare), Drain, Switch--> instance writes --End-->
 //!                     ^--------------------- the same ------------------'
 //! ```
 //!

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct Migration {
     pub server: OldServer,
     pub options: CopyOptions,
-    /// The old server sent no keyspace events before the migration.
+    /// The source sent no keyspace events before the migration.
     pub enables_events: bool,
     /// The instance takes the writes.
     pub is_cut_over: bool,
@@ -20,7 +20,7 @@ pub struct Migration {
     pub goal: MigrationGoal,
     /// The revision of the newest order.
     pub order: u64,
-    /// `None`: the old server was never fenced. Otherwise, whether the last cutover asked for a fence.
+    /// `None`: the source was never fenced. Otherwise, whether the last cutover asked for a fence.
     pub uses_fence: Option<bool>,
     /// See [`api::MigrationOrder::complete_keys`].
     pub complete_keys: Option<u64>,
@@ -73,7 +73,7 @@ pub enum MigrationChange {
     },
     /// The migration loads a file. After the last `Switch`, the instance replaces the instance with this name.
     Replace(String),
-    /// The old server has another user or password.
+    /// The source has another user or password.
     Login(MigrationLogin),
 }
 

@@ -112,11 +112,12 @@ fn details(progress: &MigrationProgress) -> String {
     let activity = match (&progress.problem, &progress.warning, progress.scan_percent) {
         (Some(problem), ..) => return format!("interrupted: {}; {lag}", problem.text),
         (_, Some(warning), _) => format!("{warning}; {lag}"),
-        (.., Some(percent)) => format!("{percent} % of the keys are compared, {lag}"),
-        _ if progress.done_order == 0 => return format!("all keys are being compared, {lag}"),
+        (.., Some(percent)) if progress.done_order == 0 => format!("copying: {percent} %, {lag}"),
+        (.., Some(percent)) => format!("comparing: {percent} %, {lag}"),
+        _ if progress.done_order == 0 => return format!("copying all keys, {lag}"),
         _ => format!("{waiting} changed keys wait, {lag}"),
     };
-    format!("{activity}; {server_keys} keys in the old server, {instance_keys} in the instance")
+    format!("{activity}; {server_keys} keys in the source, {instance_keys} in the instance")
 }
 
 /// Describes the keys that the receiving side lacks because their copy failed, or because they were evicted.
@@ -133,7 +134,7 @@ pub fn gap(progress: &MigrationProgress) -> Option<String> {
 
 pub fn skipped(progress: &MigrationProgress) -> Option<String> {
     let count = progress.skipped.count;
-    (count > 0).then(|| format!("{count} keys of unknown types stay on the old server"))
+    (count > 0).then(|| format!("{count} keys of unknown types stay on the source"))
 }
 
 /// A lasting interruption.

@@ -84,7 +84,7 @@ pub(crate) fn step(
                 && !is_best_of_zone(desired, observed, shard, node, now)
         };
         let node = nodes.filter(leaves).min_by_key(|node| held(node))?;
-        let reason = why(node).unwrap_or_else(|| "the others stand better".into());
+        let reason = why(node).unwrap_or_else(|| "the other nodes are placed better".into());
         return Some(Command::RetireNode { shard: id, epoch, node: node.id, reason });
     }
     let free = match keep.len() < wanted {

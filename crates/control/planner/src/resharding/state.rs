@@ -221,7 +221,7 @@ impl State {
         self.leftovers.retain(|_, left| left.shard != id);
         self.remove_shard(id);
         self.trim_deleted_nodes();
-        let message = format!("{name} gives up {id}: its slots are in other shards");
+        let message = format!("removed {id} of {name}: its slots are in other shards");
         Ok(Some(self.leave_instance_event(at, EventKind::NodeRetired, &name, message)))
     }
 

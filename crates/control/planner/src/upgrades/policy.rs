@@ -55,7 +55,7 @@ pub fn check(
     }
     if let Some(old) = capabilities::first_lacking(desired, observed, Capability::Upgrades) {
         return Err(conflict(format!("{old} runs a version without `pollux upgrade`"))
-            .hint("upgrade host by host this time: see \"By hand\" in docs/guides/upgrade.md"));
+            .hint("upgrade host by host this time: see \"By hand\" in `pollux help upgrade`"));
     }
     let survey = Survey { desired, observed, now };
     if let Some(trouble) = survey.trouble() {

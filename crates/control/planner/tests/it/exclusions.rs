@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::Path;
 
 use api::{Capabilities, Capability, CopyOptions, CreateGlobal, Edition, Ending, ScaleRequest};
 use base::Tick;
@@ -159,13 +158,8 @@ fn automatic_groups_give_way_to_the_users_groups_and_stay_during_a_migration() {
 }
 
 #[test]
-fn the_page_on_combinations_is_current() {
-    let mut page = "# Combinations of features\n\n\
-        <!-- Made from crates/control/planner/src/exclusions.rs by `UPDATE=1 ./test combinations`. -->\n\n\
-        Two features of an instance work together, or the second is refused before anything changes.\n\
-        The refusal names its reason, also with `--dry-run`.\n\
-        [Limits](limits.md#features-and-clients) has the rules for kinds of clients, TLS and Kubernetes.\n"
-        .to_owned();
+fn the_page_is_current() {
+    let mut page = String::new();
     for (rule, title, header) in [
         (Rule::Excludes, "Refused in both orders", "this | and this | because"),
         (
@@ -183,14 +177,7 @@ fn the_page_on_combinations_is_current() {
     }
     page += "\nAll other pairs of these features are allowed:\n\n";
     Feature::ALL.iter().for_each(|feature| writeln!(page, "- {}", feature.name()).unwrap());
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/combinations.md");
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(&path, &page).unwrap();
-    }
-    assert!(
-        std::fs::read_to_string(&path).unwrap() == page,
-        "docs/reference/combinations.md is out of date: UPDATE=1 rewrites it"
-    );
+    tidy::pages::check("reference/combinations.md", &page);
 }
 
 #[test]

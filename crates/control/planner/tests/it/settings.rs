@@ -78,7 +78,7 @@ fn the_table() {
 #[test]
 fn ports_change_where_there_are_proxies() {
     let at_start = Err(
-        "tls-port: it is set when an instance is created; with proxies also by `pollux instance set NAME tls-port=N`",
+        "tls-port: only an instance of the cluster edition can change its TLS port. Create the instance with `--set tls-port=N`, or see `pollux help secure`",
     );
     let other_port =
         Err("port: the port of an instance is changed with `pollux instance set NAME --port N`");

@@ -8,6 +8,20 @@
 //! | `image.rs` | checkpoints, slot moves and joins |
 //! | `rejoin.rs` | a member that was shut out |
 //!
+//! | when | the node calls |
+//! |---|---|
+//! | before each effect | `write`. A refusal has changed nothing. RENAME, COPY and MOVE are unfolded into plain effects first |
+//! | increments; PFADD; XADD with `*`; XREADGROUP with `>` | `add`; `raise`; `own_stream_id`; `waiting` |
+//! | every 5 ms while clients write, and else every second | `mark` |
+//! | before it removes a due key | `is_deadline_final` |
+//! | in housekeeping, also on replicas | `collect` |
+//! | a batch arrives; a replica reads a note | `receive`, as one atomic group; `replay` |
+//! | a checkpoint or a full sync | `save_in_parts`, and `restore` after the data |
+//! | a slot move | the giver `export`, `fence` and `release`; the taker `load` and `fence` |
+//!
+//! Effects that only change the form of a value, and those of a slot move, must not reach `write`.
+//! SADD and ZADD write their effect even if it changes nothing here, because it must win against an earlier removal.
+//!
 //! Invariants
 //! - A master changes its `Shard` only in ways that it writes as notes, so [`Shard::replay`] leads to an equal one.
 //!   The exception is [`Shard::collect`], which changes the result of no merge.

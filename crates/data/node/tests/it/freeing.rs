@@ -1,4 +1,4 @@
-//! Nothing that is let go of is freed by the executor: the proof of `docs/internals/design/freeing.md`.
+//! Nothing that is let go of is freed by the executor: the proof of `docs/internals/design/memory.md`.
 //!
 //! ```text
 //!   this thread   turn, turn, turn: frees are counted        graveyard: a channel that nobody empties meanwhile

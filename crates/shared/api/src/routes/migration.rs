@@ -11,7 +11,7 @@ use crate::{
 pub const START_MIGRATION: Call<StartMigration, MigrationPlan> = post(
     "/v1/instances/{name}/migration",
     Rule::Data(PersonRole::Administrator),
-    "Check an old server, and begin to copy its keys into a new or an existing instance",
+    "Check a source, and begin to copy its keys into a new or an existing instance",
 );
 pub const MIGRATION: Call<(), MigrationStatus> = get(
     "/v1/instances/{name}/migration",
@@ -26,12 +26,12 @@ pub const CHANGE_MIGRATION: Call<ChangeMigration, ()> = patch(
 pub const SET_MIGRATION_LOGIN: Call<SetMigrationLogin, ()> = post(
     "/v1/instances/{name}/migration/login",
     Rule::Data(PersonRole::Administrator),
-    "Use another user or password for the old server",
+    "Use another user or password for the source",
 );
 pub const VERIFY_MIGRATION: Call<VerifyMigration, JobStatus> = post(
     "/v1/instances/{name}/migration/verify",
     DATA_OPERATOR,
-    "Compare the instance with the old server; the operation's result is a `KeyComparison`",
+    "Compare the instance with the source; the operation's result is a `KeyComparison`",
 );
 pub const MIGRATION_CUTOVER: Call<SwitchMigration, JobStatus> = post(
     "/v1/instances/{name}/migration/cutover",
@@ -53,10 +53,10 @@ pub const CHECK_MIGRATION_FINISH: Call<FinishMigration, MigrationConsequences> =
 pub const MIGRATION_BACK: Call<SwitchMigration, JobStatus> = post(
     "/v1/instances/{name}/migration/back",
     DATA_OPERATOR,
-    "Move the writes back to the old server; the operation's result is a `MigrationSwitched`",
+    "Move the writes back to the source; the operation's result is a `MigrationSwitched`",
 );
 pub const FINISH_MIGRATION: Call<FinishMigration, MigrationFinished> = post(
     "/v1/instances/{name}/migration/finish",
     OPERATOR,
-    "End the migration, and with it the way back",
+    "End the migration, and with it the rollback",
 );

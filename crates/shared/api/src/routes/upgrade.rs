@@ -18,8 +18,11 @@ pub const UPLOAD_PROGRAM: Untyped = put(
 .query(&[query::OFFSET]);
 pub const UPGRADE: Call<UpgradeRequest, JobStatus> =
     post("/v1/upgrade", ADMINISTRATOR, "Change all processes to another program, one by one");
-pub const FINISH_UPGRADE: Call<(), UpgradeStatus> =
-    post("/v1/upgrade/finish", ADMINISTRATOR, "Switch the new features on, and close the way back");
+pub const FINISH_UPGRADE: Call<(), UpgradeStatus> = post(
+    "/v1/upgrade/finish",
+    ADMINISTRATOR,
+    "Switch the new features on, and end the chance of a rollback",
+);
 pub const UPGRADE_BACK: Call<(), JobStatus> =
     post("/v1/upgrade/back", ADMINISTRATOR, "Change all processes to their previous program");
 pub const SET_WINDOW: Call<MaintenanceWindow, UpgradeStatus> =

@@ -69,13 +69,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("expire", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("1.0.0", "O(1)", "Gives a key a deadline, in seconds from now.")
+        .docs("1.0.0", "O(1)", "Gives a key a TTL, in seconds from now.")
         .history(&[("7.0.0", "New conditions: NX, XX, GT, LT.")])
         .arguments(&[key("key", 0), integer("seconds"), CONDITION.since("7.0.0").optional()]),
     row("expireat", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("1.2.0", "O(1)", "Gives a key a deadline, as Unix time in seconds.")
+        .docs("1.2.0", "O(1)", "Gives a key an expiry time, as Unix time in seconds.")
         .history(&[("7.0.0", "New conditions: NX, XX, GT, LT.")])
         .arguments(&[
             key("key", 0),
@@ -84,7 +84,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("expiretime", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("7.0.0", "O(1)", "Reads a key's deadline, as Unix time in seconds.")
+        .docs("7.0.0", "O(1)", "Reads a key's expiry time, as Unix time in seconds.")
         .arguments(&[key("key", 0)]),
     row("keys", 2, &[F::Readonly], &[C::Keyspace, C::Dangerous])
         .properties(&[P::Unordered])
@@ -169,18 +169,18 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0)]),
     row("persist", 2, &[F::Write, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("2.2.0", "O(1)", "Takes a key's deadline away.")
+        .docs("2.2.0", "O(1)", "Takes a key's TTL away.")
         .arguments(&[key("key", 0)]),
     row("pexpire", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("2.6.0", "O(1)", "Gives a key a deadline, in milliseconds from now.")
+        .docs("2.6.0", "O(1)", "Gives a key a TTL, in milliseconds from now.")
         .history(&[("7.0.0", "New conditions: NX, XX, GT, LT.")])
         .arguments(&[key("key", 0), integer("milliseconds"), CONDITION.since("7.0.0").optional()]),
     row("pexpireat", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("2.6.0", "O(1)", "Gives a key a deadline, as Unix time in milliseconds.")
+        .docs("2.6.0", "O(1)", "Gives a key an expiry time, as Unix time in milliseconds.")
         .history(&[("7.0.0", "New conditions: NX, XX, GT, LT.")])
         .arguments(&[
             key("key", 0),
@@ -189,7 +189,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("pexpiretime", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("7.0.0", "O(1)", "Reads a key's deadline, as Unix time in milliseconds.")
+        .docs("7.0.0", "O(1)", "Reads a key's expiry time, as Unix time in milliseconds.")
         .arguments(&[key("key", 0)]),
     row("pttl", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])

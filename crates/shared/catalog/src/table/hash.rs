@@ -40,15 +40,15 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0), string("field")]),
     row("hexpire", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("7.4.0", PER_FIELD, "Gives fields a deadline, in seconds from now.")
+        .docs("7.4.0", PER_FIELD, "Gives fields a TTL, in seconds from now.")
         .arguments(&[key("key", 0), integer("seconds"), CONDITION, FIELDS]),
     row("hexpireat", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("7.4.0", PER_FIELD, "Gives fields a deadline, as Unix time in seconds.")
+        .docs("7.4.0", PER_FIELD, "Gives fields an expiry time, as Unix time in seconds.")
         .arguments(&[key("key", 0), integer("unix-time-seconds"), CONDITION, FIELDS]),
     row("hexpiretime", -5, &[F::Readonly, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("7.4.0", PER_FIELD, "Reads the deadlines of fields, as Unix time in seconds.")
+        .docs("7.4.0", PER_FIELD, "Reads the expiry times of fields, as Unix time in seconds.")
         .arguments(&[key("key", 0), FIELDS]),
     row("hget", 3, &[F::Readonly, F::Fast], &[C::Hash])
         .elements(2, 1)
@@ -70,7 +70,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0), FIELDS]),
     row("hgetex", -5, &[F::Write, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
-        .docs("8.0.0", PER_FIELD, "Reads fields of a hash, and changes their deadlines.")
+        .docs("8.0.0", PER_FIELD, "Reads fields of a hash, and changes their TTLs.")
         .arguments(&[key("key", 0), EXPIRE_OR_PERSIST, FIELDS]),
     row("hincrby", 4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .elements(2, 2)
@@ -113,19 +113,19 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0), block("data", &[string("field"), string("value")]).multiple()]),
     row("hpersist", -5, &[F::Write, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("7.4.0", PER_FIELD, "Takes the deadlines of fields away.")
+        .docs("7.4.0", PER_FIELD, "Takes the TTLs of fields away.")
         .arguments(&[key("key", 0), FIELDS]),
     row("hpexpire", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("7.4.0", PER_FIELD, "Gives fields a deadline, in milliseconds from now.")
+        .docs("7.4.0", PER_FIELD, "Gives fields a TTL, in milliseconds from now.")
         .arguments(&[key("key", 0), integer("milliseconds"), CONDITION, FIELDS]),
     row("hpexpireat", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("7.4.0", PER_FIELD, "Gives fields a deadline, as Unix time in milliseconds.")
+        .docs("7.4.0", PER_FIELD, "Gives fields an expiry time, as Unix time in milliseconds.")
         .arguments(&[key("key", 0), integer("unix-time-milliseconds"), CONDITION, FIELDS]),
     row("hpexpiretime", -5, &[F::Readonly, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs("7.4.0", PER_FIELD, "Reads the deadlines of fields, as Unix time in milliseconds.")
+        .docs("7.4.0", PER_FIELD, "Reads the expiry times of fields, as Unix time in milliseconds.")
         .arguments(&[key("key", 0), FIELDS]),
     row("hpttl", -5, &[F::Readonly, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
@@ -161,7 +161,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0), block("data", &[string("field"), string("value")]).multiple()]),
     row("hsetex", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
-        .docs("8.0.0", PER_FIELD, "Sets fields of a hash together with their deadline.")
+        .docs("8.0.0", PER_FIELD, "Sets fields of a hash together with their TTL.")
         .arguments(&[
             key("key", 0),
             PRESENCE,

@@ -68,10 +68,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs("6.2.0", "O(1)", "Reads a string, and removes its key.")
         .arguments(&[key("key", 0)]),
     row("getex", -2, &[F::Write, F::Fast], &[C::String])
-        .keys(
-            &[at(1, ONE, &[K::Rw, K::Access, K::Update]).notes("The options write the deadline.")],
-        )
-        .docs("6.2.0", "O(1)", "Reads a string, and changes its deadline.")
+        .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update]).notes("The options write the TTL.")])
+        .docs("6.2.0", "O(1)", "Reads a string, and changes its TTL.")
         .arguments(&[key("key", 0), EXPIRE_OR_PERSIST]),
     row("getrange", 4, &[F::Readonly], &[C::String])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
@@ -100,7 +98,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0), double("increment")]),
     row("increx", -2, &[F::Write, F::Denyoom, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
-        .docs("8.8.0", "O(1)", "Adds to a number within bounds, and changes its deadline.")
+        .docs("8.8.0", "O(1)", "Adds to a number within bounds, and changes its TTL.")
         .arguments(&[
             key("key", 0),
             one_of(
@@ -148,7 +146,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("msetex", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::String])
         .keys(&[at(1, counted(0, 1, 2), &[K::Ow, K::Update])])
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
-        .docs("8.4.0", "O(N) for N given keys.", "Sets several strings with one deadline.")
+        .docs("8.4.0", "O(N) for N given keys.", "Sets several strings with one TTL.")
         .arguments(&[
             integer("numkeys"),
             block("data", &[key("key", 0), string("value")]).multiple(),
@@ -166,7 +164,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("psetex", 4, &[F::Write, F::Denyoom], &[C::String])
         .expiry_from(4)
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
-        .docs("2.6.0", "O(1)", "Writes a string with a deadline, in milliseconds from now.")
+        .docs("2.6.0", "O(1)", "Writes a string with a TTL, in milliseconds from now.")
         .deprecated("2.6.12", "`SET ... PX`")
         .arguments(&[key("key", 0), integer("milliseconds"), string("value")]),
     row("set", -3, &[F::Write, F::Denyoom], &[C::String])
@@ -207,7 +205,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("setex", 4, &[F::Write, F::Denyoom], &[C::String])
         .expiry_from(4)
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
-        .docs("2.0.0", "O(1)", "Writes a string with a deadline, in seconds from now.")
+        .docs("2.0.0", "O(1)", "Writes a string with a TTL, in seconds from now.")
         .deprecated("2.6.12", "`SET ... EX`")
         .arguments(&[key("key", 0), integer("seconds"), string("value")]),
     row("setnx", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])

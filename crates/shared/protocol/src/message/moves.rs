@@ -1,4 +1,21 @@
 //! Moves of slots between shards: what nodes are told of them, and what they tell (docs/internals/design/slot-moves.md).
+//!
+//! ```text
+//!   POLLUX MOVES <JSON> [version]      all moves of the shard; a move that is no longer named is over
+//!     {"id": 7, "slots": "5461-8191", "do": "give", "fenced": false}
+//!     {"id": 7, "slots": "5461-8191", "do": "take", "from": <NodeRoute of the giving master>, "shard": "shard-1"}
+//!     {"id": 7, "slots": "5461-8191", "do": "drop"}
+//! ```
+//!
+//! | do | stages in the report | `op` in the report |
+//! |---|---|---|
+//! | give | `open`, `fenced` | the op of the fence, or 0 |
+//! | take | `cleaning`, `copying`, `comparing`, `following`, `lost` | the giver's op up to which the taker's in-sync set has everything. 0 until the snapshot is fsynced, and it may fall back to 0 |
+//! | drop | `dropping`, `done` | 0 |
+//!
+//! Invariants
+//! - A node ignores a lower version: lifting a fence after the commit would give the slots two masters.
+//! - Routes arrive before moves, so a node refuses to remove slots that its routes give to its own shard.
 
 use base::routes::NodeRoute;
 use base::{ShardId, SlotSet};

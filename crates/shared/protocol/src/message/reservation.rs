@@ -64,6 +64,6 @@ pub struct Reservation {
     pub filter: KeyFilter,
     /// Other clients may not write the keys.
     pub is_closed: bool,
-    /// The keys are copied from the instance to the old server.
+    /// The keys are copied from the instance to the source.
     pub is_source: bool,
 }

@@ -11,7 +11,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("replicaof", "`pollux instance failover NAME` moves the master"),
     (
         "tls-port",
-        "it is set when an instance is created; with proxies also by `pollux instance set NAME tls-port=N`",
+        "only an instance of the cluster edition can change its TLS port. Create the instance with `--set tls-port=N`, or see `pollux help secure`",
     ),
 ];
 

@@ -139,27 +139,4 @@ mod tests {
             assert!(!row.description().contains(".md"), "{}", row.name);
         }
     }
-
-    /// A failure prints the row that `docs/reference/settings.md` should have.
-    #[test]
-    fn the_manual_shows_the_table() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/settings.md");
-        let page = std::fs::read_to_string(path).expect("the page is there");
-        let lines: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
-        for (line, row) in lines.iter().zip(PARAMETERS) {
-            let default = match row.default {
-                "" => "(empty)".to_owned(),
-                text => format!("`{text}`"),
-            };
-            let change = match row.change {
-                Change::Always => "CONFIG SET",
-                Change::AtStart => "start",
-                Change::Protected => "protected",
-                Change::Fixed => "never",
-                Change::Pinned => "pinned",
-            };
-            assert_eq!(*line, format!("| `{}` | {default} | {change} | {} |", row.name, row.about));
-        }
-        assert_eq!(lines.len(), PARAMETERS.len());
-    }
 }

@@ -68,9 +68,9 @@ pub(super) struct Copier {
     pub(super) from: Side,
     pub(super) to: Side,
     /// Only then a large value is built under another name, so that an interruption leaves the former value. The ACL of an
-    /// old server may forbid that name.
+    /// source may forbid that name.
     writes_instance: bool,
-    /// The gates of the instance when it got the keys of the old server.
+    /// The gates of the instance when it got the keys of the source.
     pub(super) gates: Gates,
     pub(super) skips_unknown_types: bool,
     /// Each written key is read and compared.
@@ -159,7 +159,7 @@ impl Copier {
                 (self.skips_unknown_types && !self.writes_instance, Vec::new());
             let gates = self.gates;
             self.each_copy(db, &wanted, |(sized, original), copy| {
-                // The old server has the only copy of a key that was left out.
+                // The source has the only copy of a key that was left out.
                 if let Some((kind, _)) = copy.unfit(gates).filter(|_| spares && original.is_none())
                 {
                     return spared.push(((db, sized.key.to_vec()), kind));
@@ -306,7 +306,7 @@ impl Copier {
                 let why = match why.contains("nknown")
                     && request.commands.iter().any(|it| it[0] == b"HPEXPIREAT")
                 {
-                    true => "the old server has no deadlines for fields".to_owned(),
+                    true => "the source has no TTLs for fields".to_owned(),
                     false => format!("cannot be written: {}", shortened(why)),
                 };
                 self.fail(backlog, (db, request.key.to_vec()), &why);
@@ -339,7 +339,7 @@ fn note_skipped(backlog: &mut Backlog, key: &Key, kind: &str) {
 fn difference(original: Option<&Item>, copy: &Found, rigor: Rigor) -> Option<Difference> {
     match copy {
         Found::Value(copy) => Difference::of(original, copy.as_ref(), unix_ms(), rigor),
-        // The old server keeps the keys that the instance could not take.
+        // The source keeps the keys that the instance could not take.
         Found::UnknownType(_) | Found::Unfit(_) | Found::Refused(_) | Found::Torn => {
             original.map(|_| Difference::Type)
         }

@@ -1,4 +1,4 @@
-//! Stops and admits the writers of the old server, and disconnects former processes of the migration.
+//! Stops and admits the writers of the source, and disconnects former processes of the migration.
 //!
 //! A former process may have been frozen in the middle of its work. Each process connects first and confirms its order
 //! afterwards. So a former process is either disconnected here, or fails to confirm.
@@ -157,7 +157,7 @@ fn raise_on_replica(
     }
     // From this host, the address that a master names may be that of another server.
     let master = masters.iter().find(|(_, id)| info.master().is_some() && *id == history(&info));
-    let (master, _) = master.ok_or("it does not follow the old server")?;
+    let (master, _) = master.ok_or("it does not follow the source")?;
     // The master's fence confirms the order: a later session lifts that fence first, and then closes `replica`.
     match fence::Setting::read(&mut server.connect(master)?)??.is_fence() {
         true => fence::set(&mut replica, true),
@@ -228,7 +228,7 @@ impl ListedClient<'_> {
         fields.find_map(|it| it.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
     }
 
-    /// A blocked writer, such as BLPOP, would pop the elements that the migration copies back to the old server.
+    /// A blocked writer, such as BLPOP, would pop the elements that the migration copies back to the source.
     /// An unknown command counts as a write.
     fn is_blocked_writer(&self) -> bool {
         let command = catalog::find_full(self.field("cmd").as_bytes());

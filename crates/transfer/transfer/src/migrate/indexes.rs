@@ -6,7 +6,7 @@
 //! - An index is copied with all options that FT.INFO shows, or is left out with the reason.
 //! - With a filter, other applications use the instance too. Their indexes are neither replaced nor removed.
 //! - An index that the instance already has with the same definition may be a copy from before a restart, or another application's.
-//!   So that index is kept as it is, and only its aliases follow the old server.
+//!   So that index is kept as it is, and only its aliases follow the source.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -261,7 +261,7 @@ impl Listing {
             "search indexes are copied until the cutover, and later changes do not go back",
         );
         let aliases = self.hides_aliases.then_some(
-            "the old server has no FT.ALIASLIST: add the aliases of its search indexes again after the cutover",
+            "the source has no FT.ALIASLIST: add the aliases of its search indexes again after the cutover",
         );
         self.left_out()
             .into_iter()

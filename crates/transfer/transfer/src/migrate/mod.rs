@@ -8,7 +8,7 @@
 //!        '----------present values--------> copier ------------------------------------------'
 //! ```
 //!
-//! A side is the old server or the instance. Each may have any number of masters.
+//! A side is the source or the instance. Each may have any number of masters.
 //! An import is a migration into one shard, without a filter and without a way back. `mirror` takes the place of its replay.
 //! `docs/internals/design/migration.md` explains the design.
 //!

@@ -2,7 +2,7 @@
 //!
 //! | danger | sign |
 //! |---|---|
-//! | clients write to the old server after the cutover | its fence is gone, or it has run more writes than the migration has sent |
+//! | clients write to the source after the cutover | its fence is gone, or it has run more writes than the migration has sent |
 //! | another server has taken the address | an unknown process that has neither restarted nor been promoted |
 //! | the sending side has lost its data | an unknown history that lacks most of a sample of the receiving side's keys |
 
@@ -34,11 +34,11 @@ pub(super) struct Acquaintance {
     /// IDs of processes and of histories.
     ids: BTreeSet<String>,
     seen_at: UnixMs,
-    /// The [`foreign_writes`] of each process of an old server that follows without a fence.
+    /// The [`foreign_writes`] of each process of a source that follows without a fence.
     writes: BTreeMap<String, i64>,
 }
 
-/// The state of a master of the old server after the cutover.
+/// The state of a master of the source after the cutover.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Follower {
     Ours,
@@ -60,7 +60,7 @@ impl Acquaintance {
         *self = Acquaintance::default();
     }
 
-    /// Accepts the writes that a master of the old server has taken so far.
+    /// Accepts the writes that a master of the source has taken so far.
     pub(super) fn accept_writes(&mut self, master: &mut Master) -> Result<(), String> {
         self.writes.remove(master.info.field("run_id").unwrap_or_default());
         self.has_new_writes(master, false).map(drop)

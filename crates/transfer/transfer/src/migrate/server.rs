@@ -1,4 +1,4 @@
-//! Finds the masters of the old server, and connects to them.
+//! Finds the masters of the source, and connects to them.
 
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs as _;
@@ -23,7 +23,7 @@ const MASTERS_COUNT_MAX: usize = 1024;
 /// The reply of CLUSTER SLOTS: ranges, a range, a node, its other names.
 const SLOTS_DEPTH_MAX: usize = 4;
 
-/// The nodes of the old server, each as `host:port`.
+/// The nodes of the source, each as `host:port`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layout {
     /// Sorted. A master without slots is included, because slots may move there.

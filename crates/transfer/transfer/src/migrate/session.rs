@@ -181,13 +181,13 @@ impl<'s, 'o> Session<'s, 'o> {
         for master in self.order().masters.iter().filter(|_| !self.order().is_cut_over) {
             // The master keeps a replication stream from now on. A node of 0.4.0 refuses that.
             if let Err(why) = self.context.connect_with(master, "STREAM", &self.server.signals) {
-                tracing::info!(why, "the way back will begin with a scan");
+                tracing::info!(why, "a rollback will begin with a scan");
             }
         }
         Ok(())
     }
 
-    /// Follows the old server until the instance can answer queries. The writers still run.
+    /// Follows the source until the instance can answer queries. The writers still run.
     fn await_indexes(&mut self) -> Result<(), Halt> {
         self.copy_definitions()?;
         while indexes::are_building(&mut self.copier.to)? {
@@ -236,14 +236,14 @@ impl<'s, 'o> Session<'s, 'o> {
         Ok(self.mark_turn()?)
     }
 
-    /// The counts of each master of the old server. The source of an import may be a replica of that master.
+    /// The counts of each master of the source. The source of an import may be a replica of that master.
     fn write_counts(&mut self) -> Result<Vec<WriteCounts>, String> {
         let masters =
             self.writer.as_mut().map_or(&mut self.copier.from.masters[..], std::slice::from_mut);
         masters.iter_mut().map(WriteCounts::read).collect()
     }
 
-    /// Whether the selected keys are proven to be as they were when the old server had the counts `former`.
+    /// Whether the selected keys are proven to be as they were when the source had the counts `former`.
     fn was_silent(&mut self, former: &[WriteCounts]) -> Result<bool, Halt> {
         let counts = self.write_counts()?;
         let writes =
@@ -284,7 +284,7 @@ impl<'s, 'o> Session<'s, 'o> {
     fn compare_definitions(&mut self) -> Result<Option<String>, String> {
         let warning = self.copy_definitions()?;
         let (order, Copier { from, to, .. }) = (&self.context.work.order, &mut self.copier);
-        let side = if order.is_cut_over { "old server" } else { "instance" };
+        let side = if order.is_cut_over { "source" } else { "instance" };
         let found =
             definitions::describe(&definitions::compare(from, to, &order.options.filter)?, side);
         self.context.source.values.iter_mut().for_each(|it| it.definitions.clone_from(&found));
@@ -444,7 +444,7 @@ impl<'s, 'o> Session<'s, 'o> {
             let layout = self.server.layout()?;
             if layout.masters.iter().map(|it| &it.0).ne(self.layout.masters.iter().map(|it| &it.0))
             {
-                return Err("the masters of the old server have changed".to_owned());
+                return Err("the masters of the source have changed".to_owned());
             }
         }
         self.looked_at = Instant::now();

@@ -72,7 +72,7 @@ pub(crate) fn survey(
     let search = indexes::list(&mut side, &options.filter)?;
     survey.plan.warnings.extend(search.warnings());
     if !search.definitions.is_empty() {
-        let text = "the search indexes of the old server are not copied, because the instance has enable-search off";
+        let text = "the search indexes of the source are not copied, because the instance has enable-search off";
         survey.gated.insert("enable-search".to_owned(), text.to_owned());
     }
     values::check(&mut side, options, &mut survey)?;
@@ -229,7 +229,7 @@ fn check_feed(
         None => warnings.push(format!("{EVENTS_SETTING} cannot be read: make sure that it has the letters E and A")),
         Some("") => {
             survey.enables_events = true;
-            warnings.push(format!("the migration sets {EVENTS_SETTING} to EA on the old server"));
+            warnings.push(format!("the migration sets {EVENTS_SETTING} to EA on the source"));
         }
         Some(flags) if flags.contains('E') && flags.contains('A') => {}
         Some(flags) => survey.obstacles.push(format!(
@@ -335,7 +335,7 @@ fn check_instance(
         rivals.retain(|own| wanted.iter().any(|it| it.conflicts_with(own)));
         if !rivals.is_empty() {
             survey.plan.warnings.push(format!(
-                "libraries of the old server {} these libraries of the instance, which use the same names: {}",
+                "libraries of the source {} these libraries of the instance, which use the same names: {}",
                 if filter.is_all() { "replace" } else { "are not copied over" },
                 named(rivals.iter().map(|it| &it.name))
             ));

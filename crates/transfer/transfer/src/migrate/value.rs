@@ -227,8 +227,8 @@ impl Difference {
             Difference::Extra => "only the copy has the key",
             Difference::Type => "the types differ",
             Difference::Value => "the values differ",
-            Difference::Deadline => "the deadlines differ",
-            Difference::FieldDeadlines => "the deadlines of fields differ",
+            Difference::Deadline => "the TTLs differ",
+            Difference::FieldDeadlines => "the TTLs of fields differ",
             Difference::Groups => "the positions or pending entries of consumer groups differ",
         }
     }

@@ -22,10 +22,10 @@ use outside::Witness;
 use prober::{Access, Prober, login_remedy};
 use report::{CutReport, Report};
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use crate::args;
 use crate::args::drill::Target;
-use crate::out::{Trouble, say, say_json, time_of_day};
+use crate::out::{Trouble, say, show, time_of_day};
 
 /// Writes that must succeed before anything is broken.
 const WRITES_BEFORE: usize = 20;
@@ -49,17 +49,15 @@ pub(crate) async fn drill(command: args::Drill) -> Result<()> {
     let seconds = outage.map(|outage| outage.seconds);
     let cut_network = outage.is_some_and(|outage| outage.cut_network);
     let request = DrillRequest { kind, seconds, check_only: true, cut_network };
-    let plan = client.drill(&target.name, &request).await;
-    let plan = plan.map_err(|error| unreachable(dir, error))?;
+    let plan = client.drill(&target.name, &request).await?;
     outside::check(&plan)?;
     confirm(&target, &plan)?;
-    let instance = client.instance(&target.name).await.map_err(|error| unreachable(dir, error))?;
+    let instance = client.instance(&target.name).await?;
     let mut prober = start_prober(&instance, &plan, &target).await?;
     let witness = cut_network.then(|| Witness::start(&plan, &instance.endpoints));
     let began = Instant::now();
-    let ordered = client.drill(&target.name, &DrillRequest { check_only: false, ..request }).await;
-    let plan = ordered.map_err(|error| unreachable(dir, error))?;
-    let events = follow(&client, &plan, target.json).await;
+    let plan = client.drill(&target.name, &DrillRequest { check_only: false, ..request }).await?;
+    let events = follow(&client, &plan, target.at.json).await;
     // So that there is a write behind the last gap. If there is none, the report says so.
     drop(wait_for_writes(&prober, 1).await);
     let lost = tokio::task::block_in_place(|| prober.finish());
@@ -67,10 +65,7 @@ pub(crate) async fn drill(command: args::Drill) -> Result<()> {
         network: witness.map(|witness| CutReport::new(&plan, &events, witness.silence())),
         ..Report::new(&plan, &events, &prober.writes(), began, lost.as_ref().ok().copied())
     };
-    match target.json {
-        true => say_json(&report),
-        false => say(&report),
-    }
+    show(target.at.json, &report, &report);
     if let Some(why) = report.network.and_then(|network| network.failure) {
         bail!(Trouble::new(
             format!("the cut of the network is not proven: {why}"),

@@ -12,13 +12,13 @@ use serde::Serialize;
 use serde_json::json;
 pub(super) use text::summary;
 
-use super::connection::{connect, unreachable};
+use super::connection::connect;
 use super::consequences::{self, Agreed};
 use super::watch;
 use crate::args::global::{
     Channels, Common, Create, GlobalCommand, Health, Join, Leave, Promote, Remove, Set, Verify,
 };
-use crate::out::{Trouble, keep_for_json, say, say_json};
+use crate::out::{Trouble, keep_for_json, say, show};
 use crate::terminal;
 
 pub(crate) async fn global(command: GlobalCommand) -> Result<()> {
@@ -27,19 +27,19 @@ pub(crate) async fn global(command: GlobalCommand) -> Result<()> {
         GlobalCommand::Create(args) => create(args).await,
         GlobalCommand::Token(args) => {
             let cluster = Cluster::of(&args.common)?;
-            let invite = cluster.answer(cluster.client.global_token(&args.name).await)?;
+            let invite = cluster.client.global_token(&args.name).await?;
             cluster.print(&invite, |invite| invite.token.clone());
             Ok(())
         }
         GlobalCommand::Join(args) => join(args).await,
         GlobalCommand::List(args) => {
             let cluster = Cluster::of(&args)?;
-            cluster.print(&cluster.answer(cluster.client.globals().await)?, |all| text::list(all));
+            cluster.print(&cluster.client.globals().await?, |all| text::list(all));
             Ok(())
         }
         GlobalCommand::Status(args) => {
             let cluster = Cluster::of(&args.common)?;
-            cluster.print(&cluster.answer(cluster.client.global(&args.name).await)?, text::status);
+            cluster.print(&cluster.client.global(&args.name).await?, text::status);
             Ok(())
         }
         GlobalCommand::Pause(args) => change(args, pause(true)).await,
@@ -57,7 +57,7 @@ pub(crate) async fn global(command: GlobalCommand) -> Result<()> {
         GlobalCommand::Conflicts(args) => {
             let cluster = Cluster::of(&args.global.common)?;
             let conflicts = cluster.client.global_conflicts(&args.global.name, args.limit).await;
-            cluster.print(&cluster.answer(conflicts)?, |all| text::conflicts(all));
+            cluster.print(&conflicts?, |all| text::conflicts(all));
             Ok(())
         }
         GlobalCommand::Verify(args) => verify(args).await,
@@ -73,21 +73,14 @@ struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     fn of(args: &'a Common) -> Result<Cluster<'a>> {
-        if args.json {
+        if args.at.json {
             keep_for_json();
         }
         Ok(Cluster { client: connect(&args.at.dir)?, args })
     }
 
-    fn answer<T>(&self, answer: Result<T, ClientError>) -> Result<T> {
-        answer.map_err(|error| unreachable(&self.args.at.dir, error))
-    }
-
     fn print<T: Serialize>(&self, value: &T, text: impl FnOnce(&T) -> String) {
-        match self.args.json {
-            true => say_json(value),
-            false => say(text(value)),
-        }
+        show(self.args.at.json, value, text(value));
     }
 
     fn print_dry_run(&self, warnings: &[String]) {
@@ -98,9 +91,9 @@ impl<'a> Cluster<'a> {
 
     /// Waits for an operation whose result is a text, and prints the text.
     async fn finish(&self, asked: Result<JobStatus, ClientError>) -> Result<()> {
-        let job = self.answer(asked)?;
+        let job = asked?;
         let id = job.id;
-        let result: String = watch::result(&self.client, &self.args.at.dir, Ok(job), false).await?;
+        let result: String = watch::result(&self.client, Ok(job), false).await?;
         self.print(&json!({"operation": id, "result": result}), |_| result.clone());
         Ok(())
     }
@@ -118,13 +111,12 @@ async fn create(args: Create) -> Result<()> {
         dry_run: false,
     };
     let trial = CreateGlobal { dry_run: true, ..request.clone() };
-    let tried =
-        async { cluster.answer(cluster.client.create_global(&trial).await).map(|it| it.warnings) };
+    let tried = async { anyhow::Ok(cluster.client.create_global(&trial).await?.warnings) };
     if dry_run {
         return tried.await.map(|warnings| cluster.print_dry_run(&warnings));
     }
     let agreed = consequences::ask(yes, tried).await?;
-    let invite = cluster.answer(cluster.client.create_global(&request).await)?;
+    let invite = cluster.client.create_global(&request).await?;
     if let Some(id) = invite.operation {
         say(watch::result_of::<String>(&cluster.client, id, false).await?);
     }
@@ -155,7 +147,7 @@ async fn join(args: Join) -> Result<()> {
     let tried = async {
         let asked =
             cluster.client.join_global(&JoinGlobal { dry_run: true, ..request.clone() }).await;
-        watch::result::<Vec<String>>(&cluster.client, &args.common.at.dir, asked, true).await
+        watch::result::<Vec<String>>(&cluster.client, asked, true).await
     };
     if args.dry_run {
         return tried.await.map(|warnings| cluster.print_dry_run(&warnings));
@@ -189,7 +181,7 @@ async fn leave(args: &Leave) -> Result<()> {
 async fn remove(args: &Remove) -> Result<()> {
     let Remove { global, region, yes } = args;
     let cluster = Cluster::of(&global.common)?;
-    let status = cluster.answer(cluster.client.global(&global.name).await)?;
+    let status = cluster.client.global(&global.name).await?;
     // The config server refuses an unknown region, and says which ones exist.
     if status.region_named(region).is_some() && *region != status.region {
         let warning = format!(
@@ -204,7 +196,7 @@ async fn promote(args: &Promote) -> Result<()> {
     let cluster = Cluster::of(&args.global.common)?;
     let ask = async |dry_run| {
         let request = PromoteRegion { dry_run, keep_writable: args.keep_writable };
-        cluster.answer(cluster.client.promote_region(&args.global.name, &request).await)
+        cluster.client.promote_region(&args.global.name, &request).await
     };
     let mut plan = ask(true).await?;
     say(text::promotion(&plan));
@@ -230,7 +222,7 @@ async fn verify(args: Verify) -> Result<()> {
     let cluster = Cluster::of(&global.common)?;
     let asked = cluster.client.verify_global(&global.name, &VerifyGlobal { region, repair }).await;
     let found: Vec<RegionComparison> =
-        watch::result(&cluster.client, &global.common.at.dir, asked, global.common.json).await?;
+        watch::result(&cluster.client, asked, global.common.at.json).await?;
     cluster.print(&found, |found| text::comparisons(found));
     if found.iter().any(|one| one.differing_keys > one.repaired_keys) {
         let name = &global.name;
@@ -246,10 +238,10 @@ async fn verify(args: Verify) -> Result<()> {
 
 async fn health(args: &Health) -> Result<()> {
     let cluster = Cluster::of(&args.global.common)?;
-    let status = cluster.answer(cluster.client.global(&args.global.name).await)?;
+    let status = cluster.client.global(&args.global.name).await?;
     let conditions = HealthConditions { lag_ms_max: args.lag_ms_max, writable: args.writable };
     let health = status.health(&status.region, conditions);
-    if health.is_healthy || args.global.common.json {
+    if health.is_healthy || args.global.common.at.json {
         cluster.print(&health, |health| {
             let mode = if health.is_writable { "writable" } else { "read-only" };
             format!("region {} is healthy: {mode}, lag {} ms", health.region, health.lag_ms)

@@ -34,7 +34,7 @@ fn wrong_options_are_usage_errors() {
     );
     check(&["up", "--dir", dir, "--shards", "3"], 2, &["--shards", "--edition cluster"]);
     let unknown = ["up", "--dir", dir, "--set", "no-such-parameter=1"];
-    check(&unknown, 2, &["no-such-parameter", "settings.md"]);
+    check(&unknown, 2, &["no-such-parameter", "help settings"]);
     assert!(!new.exists(), "what is refused leaves nothing");
     let create = ["instance", "create", "x", "--dir", dir, "--port", "6400"];
     let options = ["--edition", "cluster", "--from", "dump.rdb"];

@@ -16,7 +16,7 @@ use wire::resp::response::Response;
 use super::POLLUX;
 use super::vip::{holders, refusal};
 
-const MANUAL: &str = include_str!("../../../../../../docs/guides/hosts.md");
+const MANUAL: &str = include_str!("../../../../../../docs/guides/addresses.md");
 const PATIENCE: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(10);
 /// For a connection and for each reply.

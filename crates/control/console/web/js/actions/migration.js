@@ -83,9 +83,9 @@ function startRequest(values) {
 /** @param {Api.MigrationPlan} plan */
 const planText = ({ server, keys, data_bytes, costs = [], settings, users, warnings }) => [
   facts([
-    ["Old server", server],
+    ["Source", server],
     ["Data", `${format.plural(keys, "key")}, ${format.bytes(data_bytes)}`],
-    costs.length > 0 && ["Cost for the old server", costs.join("; ")],
+    costs.length > 0 && ["Cost for the source", costs.join("; ")],
     ["Settings to take over", settings.join(", ") || "none"],
     ["Users to take over", users.join(", ") || "none"],
   ]),
@@ -151,7 +151,7 @@ export const change = (name, { bytes_per_second = 0, skip_unknown_types }) =>
 
 /** @param {string} name */
 export const login = (name) =>
-  ask("Login at the old server", {
+  ask("Login at the source", {
     fields: [
       { name: "user", label: "User", optional: true, mono: true, hint: "Empty: the default user." },
       { name: "password", label: "Password", type: "password", optional: true },
@@ -225,17 +225,17 @@ export const cutover = (name) =>
     fields: [
       {
         name: "writers",
-        label: "Writers of the old server",
+        label: "Writers of the source",
         type: "choice",
         options: [
-          ["fence", "Stop them", "The old server refuses all writes, also to keys outside of a filter."],
+          ["fence", "Stop them", "The source refuses all writes, also to keys outside of a filter."],
           ["stopped", "I have stopped them", "For a server that refuses CONFIG, or that other applications still use."],
         ],
       },
       ...SWITCH,
     ],
     about: (values) => [
-      h("p", null, "All keys are compared first. Afterwards the old server follows the instance."),
+      h("p", null, "All keys are compared first. Afterwards the source follows the instance."),
       consequences(JSON.stringify(writersOf(values)), () => migration.checkCutover(name, writersOf(values))),
     ],
     submit: "Cut over",
@@ -245,7 +245,7 @@ export const cutover = (name) =>
 
 /** @param {string} name */
 export const back = (name) =>
-  ask("Move the writes back to the old server", {
+  ask("Move the writes back to the source", {
     fields: SWITCH,
     about: () => h("p", null, `All keys are compared first. Afterwards ${name} follows, and refuses writes.`),
     submit: "Go back",
@@ -262,7 +262,7 @@ export const finish = (name, isCutOver) =>
     about: () =>
       isCutOver
         ? [
-            h("p", null, "The old server no longer follows, so the way back closes."),
+            h("p", null, "The source no longer follows, so no rollback is possible."),
             consequences(name, () => migration.checkFinish(name, {})),
           ]
         : note("down", h("p", null, `There was no cutover. ${name} takes writes with the keys that it has.`)),

@@ -4,7 +4,7 @@
 /** @typedef {{ state: Word, text: string }} Finding */
 
 /** @type {Record<Word, string>} */
-export const WORDS = { well: "Well", look: "Needs a look", down: "Does not serve" };
+export const WORDS = { well: "Healthy", look: "Needs attention", down: "Does not serve" };
 /** @type {Word[]} */
 const ORDER = ["well", "look", "down"];
 

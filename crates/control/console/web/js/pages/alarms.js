@@ -86,7 +86,7 @@ function raised(alarms, again) {
     return h(
       "section",
       { class: "panel" },
-      empty("No alarm is raised", "All is well. The rules below say what is watched."),
+      empty("No alarm is raised", "All is healthy. The rules below say what is watched."),
     );
   const one = (/** @type {Api.Alarm} */ alarm) =>
     h(
@@ -223,7 +223,7 @@ function contactTable(rows, again) {
       {
         title: "State",
         class: "wide",
-        show: (one) => (one.trouble ? badge("look", prose(one.trouble)) : badge("well", "well")),
+        show: (one) => (one.trouble ? badge("look", prose(one.trouble)) : badge("well", "working")),
       },
       {
         title: "",

@@ -101,7 +101,7 @@ const nameFields = (specs) => [
     type: "password",
     autocomplete: "new-password",
     optional: true,
-    hint: "For the user default. Without one everybody who reaches the address can use the data.",
+    hint: "For the user default. Without a password or an allow-list, clients on other hosts are refused.",
   },
   {
     name: "spec",

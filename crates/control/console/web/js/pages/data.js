@@ -171,8 +171,8 @@ function progress(search) {
   const looked = Math.min(Math.max(search.scanned, search.keys.length), search.total);
   const all = !search.cursor && !search.isBusy;
   const text = all
-    ? `${format.plural(search.keys.length, "key")}, all looked at`
-    : `${format.plural(search.keys.length, "key")}; looked at ${format.count(looked)} of ${format.count(search.total)}`;
+    ? `${format.plural(search.keys.length, "key")}, scan complete`
+    : `${format.plural(search.keys.length, "key")}; scanned ${format.count(looked)} of ${format.count(search.total)}`;
   const from = search.from.length > 0 ? `Read from ${search.from.join(", ")}` : "";
   return h(
     "footer",

@@ -304,12 +304,12 @@ function safety(instance) {
       : badge("well", "nothing");
   const toBackups = link("/instances/{name}/backups", { name: instance.name });
   const window = recovery?.from_ms
-    ? h("a", { href: toBackups }, `${format.ago(recovery.from_ms).replace(" ago", "")}, each second`)
+    ? h("a", { href: toBackups }, `${format.ago(recovery.from_ms).replace(" ago", "")}`)
     : h("a", { href: toBackups }, "not yet");
   return facts([
     ["Durability", instance.durability],
     ["A failover now would lose", loss],
-    ["Can be restored", window],
+    ["Restore window", window],
     ["Archive lags by", recovery ? format.duration(recovery.lag_ms) : "–"],
     ["Newest tested backup", when(recovery?.newest_verified)],
     instance.prefer_zone && ["Masters should be in", instance.prefer_zone],

@@ -14,7 +14,7 @@ const KEYS_REFRESH_MS = 3000;
 /** @type {Record<Api.MigrationStatus["stage"], [state: string, text: string]>} */
 const STAGES = {
   copying: ["busy", "The instance gets its first copy"],
-  following: ["well", "The old server takes the writes"],
+  following: ["well", "The source takes the writes"],
   switching: ["busy", "Neither side takes writes"],
   "cut-over": ["well", "The instance takes the writes"],
 };
@@ -32,7 +32,7 @@ export const Page = (self) => {
 const none = (name) =>
   empty(
     "No migration is running",
-    "This instance can take over from a running Redis, Valkey or Redis Cluster, with a way back.",
+    "This instance can take over from a running Redis, Valkey or Redis Cluster, with a rollback.",
     mayForCluster("administrator") ? button("Migrate…", () => actions.start(name)) : null,
   );
 
@@ -58,7 +58,7 @@ function content(name, { from, stage, options, paused, progress }) {
     ["Selected", selected.join(", ") || "all keys"],
     progress && [
       "Keys",
-      `${format.count(progress.server_keys)} in the old server, ${format.count(progress.instance_keys)} here`,
+      `${format.count(progress.server_keys)} in the source, ${format.count(progress.instance_keys)} here`,
     ],
     progress && ["Behind", `${format.plural(progress.waiting, "changed key")}, ${format.duration(lag)}`],
     typeof progress?.scan_percent === "number" && [

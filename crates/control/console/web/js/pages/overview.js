@@ -116,7 +116,7 @@ function summary(status, instances) {
     look > 0 && `${format.plural(look, "instance")} ${look === 1 ? "needs" : "need"} a look`,
   ].filter(Boolean);
   const all =
-    instances.length === 1 ? "The instance is well" : `All ${format.count(instances.length)} instances are well`;
+    instances.length === 1 ? "The instance is healthy" : `All ${format.count(instances.length)} instances are healthy`;
   const text = parts.length > 0 ? parts.join(", ") : troubles.length > 0 ? `${all}, the cluster needs a look` : all;
   const rest = troubles.length - PROBLEMS_SHOWN;
   return h(

@@ -102,7 +102,7 @@ export const MORE = [
   },
   {
     id: "gone",
-    title: "Keys that went by themselves",
+    title: "Expired and evicted keys",
     unit: perSecond,
     lines: [
       ["keys_expired", "expired", 1],

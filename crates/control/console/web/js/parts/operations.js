@@ -40,7 +40,7 @@ const AFTER_CANCEL = {
   import: "The new instance is deleted. The source is not touched.",
   cutover: "The source takes writes again.",
   "migration-start": "The migration ends. The instance keeps the keys that were copied.",
-  "migration-cutover": "The old server takes the writes, as before.",
+  "migration-cutover": "The source takes the writes, as before.",
   "migration-back": "The instance takes the writes, as before.",
   scale: "Replicas and proxies go back to their numbers. Slots that have moved stay, so shards may be uneven.",
   edition: "The instance keeps its edition.",

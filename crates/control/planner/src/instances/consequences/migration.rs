@@ -9,7 +9,7 @@ use super::{Shape, Workload, check, counted};
 /// Hosts that a sentence names.
 const HOSTS_MAX: usize = 5;
 
-/// What the commands that the old server runs will meet at an instance of this shape.
+/// What the commands that the source runs will meet at an instance of this shape.
 pub fn of_start(survey: &Survey, after: &Shape) -> Vec<String> {
     let masters = survey.cluster_masters;
     let before = Shape { has_proxies: masters > 0, shards: masters.max(1), ..after.clone() };
@@ -23,7 +23,7 @@ pub fn of_cutover(request: &SwitchMigration, usage: &ServerUse) -> Vec<String> {
     let mut found = Vec::new();
     if fences && usage.refused.contains("CONFIG SET") {
         found.push(
-            "the old server refuses CONFIG SET, so the cutover needs --writers-stopped".to_owned(),
+            "the source refuses CONFIG SET, so the cutover needs --writers-stopped".to_owned(),
         );
     }
     if request.finish {
@@ -35,7 +35,7 @@ pub fn of_cutover(request: &SwitchMigration, usage: &ServerUse) -> Vec<String> {
     let lacking = Vec::from_iter(needed.filter(|it| usage.refused.contains(*it)));
     if !lacking.is_empty() {
         found.push(format!(
-            "there is no way back while the old server refuses {}: new writes cannot be copied there",
+            "there is no rollback while the source refuses {}: new writes cannot be copied there",
             lacking.join(" and ")
         ));
     }
@@ -46,24 +46,22 @@ pub fn of_cutover(request: &SwitchMigration, usage: &ServerUse) -> Vec<String> {
 /// After a cutover.
 pub fn of_finish(usage: &ServerUse) -> Vec<String> {
     let readers = match (clients(&usage.readers, "client"), usage.reads) {
-        (Some(clients), _) => Some(format!("{clients} last read from the old server")),
+        (Some(clients), _) => Some(format!("{clients} last read from the source")),
         (None, 0) => None,
-        (None, reads) => {
-            Some(format!("the old server has just answered {}", counted(reads, "read")))
-        }
+        (None, reads) => Some(format!("the source has just answered {}", counted(reads, "read"))),
     };
     let frozen = readers
         .map(|text| format!("{text}. Its values no longer change when the migration has ended"));
     let hidden = usage
         .hides_clients
-        .then(|| "the old server refuses CLIENT LIST, so its clients are not named".to_owned());
+        .then(|| "the source refuses CLIENT LIST, so its clients are not named".to_owned());
     [frozen, of_subscribers(usage), hidden].into_iter().flatten().collect()
 }
 
 fn of_subscribers(usage: &ServerUse) -> Option<String> {
     let subscribers = clients(&usage.subscribers, "subscriber")?;
     Some(format!(
-        "messages that are published at the instance do not reach {subscribers} of the old server"
+        "messages that are published at the instance do not reach {subscribers} of the source"
     ))
 }
 
@@ -99,7 +97,7 @@ mod tests {
     fn only_the_way_back_behind_a_fence_needs_scripts() {
         let usage = ServerUse { refused: ["EVAL".into()].into(), reads: 2, ..ServerUse::default() };
         for (writers_stopped, finish, expect) in [
-            (false, false, Some("no way back while the old server refuses EVAL")),
+            (false, false, Some("no rollback while the source refuses EVAL")),
             (true, false, None),
             (false, true, Some("has just answered 2 reads")),
         ] {

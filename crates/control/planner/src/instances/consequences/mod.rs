@@ -1,4 +1,4 @@
-//! What a change of an instance stops, or makes much dearer. Pure. See `docs/guides/consequences.md`.
+//! What a change of an instance stops, or makes much dearer. Pure. See `docs/guides/instances.md`.
 //!
 //! ```text
 //!   Shape before, Shape after --needs--> what to ask the nodes --> Workload

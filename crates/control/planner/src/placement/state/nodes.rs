@@ -233,7 +233,7 @@ impl State {
         shard.set_version += 1;
         let retired = self.node_mut(node)?;
         retired.retired = true;
-        let message = format!("{id} gives up {node} on host {}: {reason}", retired.host);
+        let message = format!("removed {node} of {id} on host {}: {reason}", retired.host);
         Ok(Some(self.leave_event(at, EventKind::NodeRetired, Some(id), message)))
     }
 

@@ -33,7 +33,7 @@ impl State {
                 let gone = self.proxies.remove(proxy);
                 let gone = gone.ok_or_else(|| Rejected::NotFound(proxy.to_string()))?;
                 let (name, host) = (&gone.instance, &gone.host);
-                let message = format!("{name} gives up {proxy} on host {host}: {reason}");
+                let message = format!("removed {proxy} of {name} on host {host}: {reason}");
                 Ok(Some(self.leave_instance_event(at, EventKind::NodeRetired, name, message)))
             }
             Command::NoteProxy { proxy, serves } => {

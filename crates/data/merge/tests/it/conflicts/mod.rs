@@ -1,9 +1,8 @@
-//! Runs the examples of `docs/reference/conflicts.md`, and compares the page with them. `UPDATE=1` rewrites it.
+//! Runs the examples of `docs/reference/conflicts.md`, and compares the page with them.
 
 mod table;
 
 use std::fmt::Write as _;
-use std::path::Path;
 
 use merge::{KeyFilter, Mode, RESENT_BYTES_MAX, Redo, Refusal};
 
@@ -108,7 +107,7 @@ fn refusals() -> Vec<(&'static str, Refusal)> {
 }
 
 #[test]
-fn each_example_ends_as_the_page_says() {
+fn each_example_holds_and_the_page_is_current() {
     let mut page = String::from(INTRODUCTION);
     for (title, rules, examples) in SECTIONS {
         write!(page, "\n## {title}\n\n{rules}").unwrap();
@@ -132,12 +131,5 @@ fn each_example_ends_as_the_page_says() {
     refusals()
         .into_iter()
         .for_each(|(what, refusal)| writeln!(page, "| {what} | {refusal} |").unwrap());
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/conflicts.md");
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(&path, &page).unwrap();
-    }
-    assert!(
-        std::fs::read_to_string(&path).unwrap() == page,
-        "docs/reference/conflicts.md is out of date: UPDATE=1 rewrites it"
-    );
+    tidy::pages::check("reference/conflicts.md", &page);
 }

@@ -3,9 +3,7 @@
 /// What all regions have run before, what A runs, what B runs later without having seen that, and the result.
 pub(super) type Example = [&'static str; 4];
 
-pub(super) const INTRODUCTION: &str = "\
-# Conflicts between regions
-
+pub(super) const INTRODUCTION: &str = "
 These are the rules of [regions](../guides/regions.md).
 [The design](../internals/design/regions.md) explains how they work.
 
@@ -210,7 +208,7 @@ A deadline is an absolute time, which each region reads by its own clock.
 
 A key that expires or is evicted in one region is removed in all.
 That removal loses against every write that is later than what the region had.
-A due key is hidden at once, and [freed](../guides/regions.md#when-a-region-is-away) when the other regions have confirmed its deadline.
+A due key is hidden at once, and [freed](../guides/region-failures.md#when-a-region-is-away) when the other regions have confirmed its deadline.
 If a region was not waited for and had extended the deadline, that region writes the key again.
 So EXPIRE in time saves a key, unless the key was evicted, or a client has written to the key where it was due.
 A command that finds the key due and writes nothing, such as EXPIRE or DEL, sends nothing.
@@ -286,7 +284,7 @@ So do changes of [functions and indexes](../guides/regions.md#functions-and-inde
 ];
 
 pub(super) const RETURN_RULES: &str = "\
-A region that [joins again](../guides/regions.md#when-a-region-is-away) copies the data of the others.
+A region that [joins again](../guides/region-failures.md#when-a-region-is-away) copies the data of the others.
 They no longer know when they wrote, so its unsent writes replace nothing of that data, even if they are later.
 It makes again its increments, pushes, PFADDs and XACKs.
 So it does with the keys, fields, members, entries and consumer groups that the others do not have.

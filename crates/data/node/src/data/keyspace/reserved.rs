@@ -6,7 +6,7 @@ use wire::resp::reply::ErrorReply;
 use super::Keyspace;
 
 const MIGRATING: ErrorReply = ErrorReply::new(
-    "READONLY This key is being migrated: write to the old server until `pollux migrate cutover`",
+    "READONLY This key is being migrated: write to the source until `pollux migrate cutover`",
 );
 
 impl Keyspace {

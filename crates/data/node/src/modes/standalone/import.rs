@@ -101,7 +101,7 @@ impl Found {
             warn!(
                 aof = %aof.display(),
                 "the AOF is not continued. Before redis-server starts here again, move it away and start with `appendonly no`, \
-                 or it loads these old data: see \"Going back\" in docs/guides/migrate.md"
+                 or it loads these old data: see `pollux help import`"
             );
         }
     }

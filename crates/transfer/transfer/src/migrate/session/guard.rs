@@ -1,4 +1,4 @@
-//! Sets the old server's fence, and pauses the migration when the receiving side may no longer be overwritten.
+//! Sets the source's fence, and pauses the migration when the receiving side may no longer be overwritten.
 
 use api::{MigrationGoal, MigrationWork};
 
@@ -10,7 +10,7 @@ use crate::migrate::server::{Layout, Server};
 use crate::migrate::side::Master;
 use crate::migrate::{Halt, aside, fence};
 
-/// Sets the old server's fence as ordered. This needs only the master on this host.
+/// Sets the source's fence as ordered. This needs only the master on this host.
 pub(super) fn fence(
     context: &mut Context<'_>,
     backlog: &mut Backlog,
@@ -100,7 +100,7 @@ pub(super) fn check_not_paused(context: &Context<'_>) -> Result<(), Halt> {
         return Ok(());
     }
     let (side, option) =
-        if order.is_cut_over { ("old server", "") } else { ("instance", " --without-cutover") };
+        if order.is_cut_over { ("source", "") } else { ("instance", " --without-cutover") };
     Err(Halt::Refused(format!(
         "{why}, so the {side} keeps its keys. To leave it so: `pollux migrate finish {name}{option}`. \
          To save them in a file and overwrite them: `pollux migrate verify {name} --repair`"

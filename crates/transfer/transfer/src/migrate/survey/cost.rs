@@ -1,4 +1,4 @@
-//! Describes what the copy will cost the old server.
+//! Describes what the copy will cost the source.
 
 use api::{CopyOptions, MigrationPlan};
 use base::text::size;

@@ -18,9 +18,7 @@ pub(super) fn warnings(masters: &[&Info]) -> Vec<String> {
         );
     }
     if !masters.iter().copied().all(has_field_deadlines) {
-        warnings.push(
-            "the old server lacks deadlines of fields (HEXPIRE): the way back cannot carry them",
-        );
+        warnings.push("the source lacks TTLs of fields (HEXPIRE): a rollback cannot carry them");
     }
     warnings.into_iter().map(str::to_owned).collect()
 }

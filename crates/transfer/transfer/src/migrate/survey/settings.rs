@@ -1,4 +1,4 @@
-//! Reads the settings and the users of the old server, and finds the commands that it has renamed or disabled.
+//! Reads the settings and the users of the source, and finds the commands that it has renamed or disabled.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Finds the clients that still use the old server, and the commands that the migration may not send there. Changes nothing.
+//! Finds the clients that still use the source, and the commands that the migration may not send there. Changes nothing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Looks among the first keys of the old server for values that the instance cannot hold.
+//! Looks among the first keys of the source for values that the instance cannot hold.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ pub(super) fn check(
     let scope =
         if sample.is_complete { String::new() } else { format!(" of the first {}", sample.keys) };
     let result = match options.skip_unknown_types {
-        true => "stay on the old server",
+        true => "stay on the source",
         false => "block the cutover, unless you say --skip-unknown-types",
     };
     let text = |keys: &KeyList| {

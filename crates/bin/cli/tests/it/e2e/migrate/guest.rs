@@ -41,16 +41,16 @@ fn own_libraries_stay_and_the_way_back_lifts_every_fence() {
     send(&old, "ACL SETUSER default -eval");
     let cutover = "migrate cutover default --stop-all-writers";
     let plan = site.run_line(&format!("{cutover} --dry-run"));
-    assert!(plan.contains("no way back while the old server refuses EVAL"), "{plan}");
+    assert!(plan.contains("no rollback while the source refuses EVAL"), "{plan}");
     send(&old, "ACL SETUSER default +eval");
     let mut subscriber = Client::connect(&old).unwrap();
     subscriber.say("SUBSCRIBE news");
     let told = site.run_line(cutover);
-    assert!(told.contains("do not reach 1 subscriber") && !told.contains("no way back"), "{told}");
+    assert!(told.contains("do not reach 1 subscriber") && !told.contains("no rollback"), "{told}");
     let mut reader = Client::connect(&replicas[0].address()).unwrap();
     reader.say("GET cart:1");
     let plan = site.run_line("migrate finish default --dry-run");
-    assert!(plan.contains("1 client (127.0.0.1) last read from the old server"), "{plan}");
+    assert!(plan.contains("1 client (127.0.0.1) last read from the source"), "{plan}");
     assert_eq!([text(&new, "FCALL add 0"), text(&new, "FCALL shared 0")], ["v2", "own"]);
     assert_eq!(text(&new, "FCALL unused 0"), "ERR");
 

@@ -60,7 +60,7 @@ impl Drop for Stop<'_> {
 }
 
 impl Load {
-    /// `judge` is of the old server's version, and is empty.
+    /// `judge` is of the source's version, and is empty.
     pub(super) fn new(judge: RedisServer) -> Load {
         Load {
             judge,
@@ -168,7 +168,7 @@ pub(super) fn words(reply: Response) -> Vec<String> {
     }
 }
 
-/// Leaves out the counters of consumer groups in which even a replica of the old server differs from its master.
+/// Leaves out the counters of consumer groups in which even a replica of the source differs from its master.
 /// Redis 7.0 does not replicate `entries-read`, from which `lag` is computed. A read without a result creates no consumer
 /// in Redis 7.0, and Valkey does not replicate that consumer.
 fn replicated_contents(address: &str) -> BTreeMap<String, KeyContent> {

@@ -115,7 +115,7 @@ fn keys_outside_of_the_filter_are_left_alone_on_both_sides() {
     wait_for(&old, "INFO clients", "blocked_clients:1");
     site.run_line("migrate cutover default --stop-all-writers");
     assert_eq!(text(&new, "RPUSH cart:jobs job; MGET cart:1 cart:3 own"), "f 2");
-    assert!(worker.receive().is_err(), "a worker of the old server must not get the job");
+    assert!(worker.receive().is_err(), "a worker of the source must not get the job");
     site.run_line("migrate back default");
     assert_eq!(text(&old, "LPOP cart:jobs"), "job");
     assert_eq!(text(&old, "MGET other own"), "e");

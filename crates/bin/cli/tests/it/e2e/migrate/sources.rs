@@ -1,4 +1,4 @@
-//! Each kind of old server, under load, there and back. `MIGRATION_KILLS` and `MIGRATION_SECONDS` make the runs longer.
+//! Each kind of source, under load, there and back. `MIGRATION_KILLS` and `MIGRATION_SECONDS` make the runs longer.
 
 use std::fs;
 use std::time::Instant;
@@ -57,7 +57,7 @@ fn kill_one(site: &Site, turn: u64) {
     whole();
 }
 
-/// `meanwhile` runs while the instance follows, and returns the masters of the old server.
+/// `meanwhile` runs while the instance follows, and returns the masters of the source.
 fn there_and_back(site: &Site, load: &Load, old: &str, meanwhile: impl FnOnce() -> Vec<String>) {
     let (endpoint, kills) = (site.endpoint(), setting("MIGRATION_KILLS", 3));
     // A switch would repair a fault of the following, and so hide it.
@@ -149,7 +149,7 @@ fn a_change_of_a_large_key_is_sent_as_a_change_in_both_directions() {
     writes_by_hand_are_kept(&site, &old);
 }
 
-/// After the cutover, a user admits writers to the old server.
+/// After the cutover, a user admits writers to the source.
 fn writes_by_hand_are_kept(site: &Site, old: &str) {
     const FENCE: &str = "CONFIG SET min-replicas-to-write";
     let saved = |comparison: &Value| {
@@ -320,7 +320,7 @@ fn a_new_instance_takes_users_settings_and_functions_over_tls() {
         assert_eq!(text(&endpoint.to_string(), commands), expect, "{commands}");
     }
 
-    // The password of the old server changes while that server follows.
+    // The password of the source changes while that server follows.
     send(&old.address(), "AUTH s3cret; CONFIG SET requirepass s3cret2; CLIENT KILL TYPE normal");
     send(&endpoint.to_string(), "AUTH s3cret; SET late 1");
     refused(&site, "migrate back shop", "pollux migrate set shop --from");
@@ -336,7 +336,7 @@ fn a_new_instance_takes_users_settings_and_functions_over_tls() {
     assert!(!(shown.concat() + &site.everything_printed()).contains("s3cret"));
 }
 
-/// No free server has the modules of Redis, so `pollux server` is the old server.
+/// No free server has the modules of Redis, so `pollux server` is the source.
 #[test]
 fn documents_filters_and_indexes_move_to_shards_and_back() {
     const READS: [&str; 7] = [
@@ -384,7 +384,7 @@ fn documents_filters_and_indexes_move_to_shards_and_back() {
     change(new, 3);
     send(new, "FT.ALIASADD late i");
     let compared = site.run_line("migrate verify default");
-    assert!(compared.contains("the old server lacks the alias late"), "{compared}");
+    assert!(compared.contains("the source lacks the alias late"), "{compared}");
     send(new, "FT.ALIASDEL late");
     switch("back");
     assert_eq!(text(old, "FT.SEARCH i @n:[2,9] NOCONTENT"), "2 doc:2 doc:3");

@@ -37,7 +37,7 @@ fn journey_faults_raise_the_alarms_that_name_them() {
     let hook = Webhook::open();
     assert!(site.run_line("alarm list").contains("no alarm is raised"));
     let added = site.run_line(&format!("notify add webhook {}", hook.url));
-    assert!(added.contains("is told of alarms") && !added.contains(Webhook::SECRET), "{added}");
+    assert!(added.contains("added contact 1") && !added.contains(Webhook::SECRET), "{added}");
     site.run_line("notify test 1");
     assert_eq!(hook.heard()[0]["test"], true);
 
@@ -101,7 +101,7 @@ fn people_say_when_an_alarm_is_raised_and_who_is_told() {
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(!output.status.success() && text.contains(says), "{command}: {text}");
     };
-    refused("alarm test", "nobody is told of alarms");
+    refused("alarm test", "alarms have no contact");
     refused("alarm set no-rule --off", "there is no alarm");
     refused("alarm silence --instance none --for 2h", "there is no instance");
     refused("notify add webhook no-url", "no URL");

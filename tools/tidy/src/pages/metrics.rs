@@ -1,16 +1,12 @@
-//! The table of docs/guides/monitoring.md, and whether dashboards and alert rules go by names that exist.
+//! The table of docs/reference/metrics.md, and whether dashboards and alert rules go by names that exist.
 
 use base::metric::{Kind, METRICS, Metric, Whole};
 use base::prometheus;
 
-use super::Page;
-
-pub const PAGE: Page = Page {
-    path: "docs/guides/monitoring.md",
-    begin: "<!-- The table is written by `cargo xtask monitoring`. -->\n",
-    end: Some("<!-- The table ends here. -->\n"),
-    tables: table,
-};
+#[test]
+fn the_page_is_current() {
+    super::check("reference/metrics.md", &table());
+}
 
 fn table() -> String {
     let mut text =
