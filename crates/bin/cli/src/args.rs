@@ -191,7 +191,8 @@ pub(crate) struct Up {
     /// [default: 127.0.0.1, for this machine only]
     #[arg(long, value_name = "IP", value_parser = own_address)]
     pub(crate) listen: Option<IpAddr>,
-    /// Ports for the agent and its nodes, such as 7400-7999. Each node takes two [default: any free ports]
+    /// Ports for the agent and its nodes, such as 7400-7999. Each node takes two. In the cluster edition, nodes also
+    /// serve clients 10000 above the endpoint [default: any free ports]
     #[arg(long, value_name = "FROM-TO", value_parser = value::port_range)]
     pub(crate) ports: Option<RangeInclusive<u16>>,
     /// Name of this host in the cluster [default: `local`; with --listen the machine's own]
@@ -326,7 +327,8 @@ pub(crate) struct Agent {
     /// POLLUX_TOKEN
     #[arg(long, value_name = "TOKEN")]
     pub(crate) token: Option<Token>,
-    /// Ports for the agent and its nodes, such as 7400-7999. Each node takes two [default: any free ports]
+    /// Ports for the agent and its nodes, such as 7400-7999. Each node takes two. In the cluster edition, nodes also
+    /// serve clients 10000 above the endpoint [default: any free ports]
     #[arg(long, value_name = "FROM-TO", value_parser = value::port_range)]
     pub(crate) ports: Option<RangeInclusive<u16>>,
     /// Name of this host in the cluster [default: the machine's own]

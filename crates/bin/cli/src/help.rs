@@ -1,10 +1,15 @@
 //! `pollux --help` with its commands in groups, and `pollux help TOPIC`, which prints a page of the manual.
 
+use std::cmp::Reverse;
 use std::fmt::Write as _;
 
 use clap::{Command, CommandFactory as _};
 
 use crate::args::Cli;
+use crate::out::Trouble;
+
+/// The most topics that the search for an unknown name suggests.
+const FOUND_MAX: usize = 5;
 
 const GROUPS: &[(&str, &[&str])] = &[
     ("Start", &["up", "server", "status"]),
@@ -57,15 +62,36 @@ pub(crate) fn command() -> Command {
 /// clap adds the command `help` only when it parses.
 const HELP: &str = "Print the help of a command, or a page of the manual";
 
-/// The text of `pollux help NAME`, if the manual has that page. The help of a command with the same name comes first.
-pub(crate) fn topic(name: &str) -> Option<String> {
-    let (_, page) = TOPICS.iter().find(|(known, _)| *known == name)?;
+/// The text of `pollux help NAME`: the help of that command, the page of that name, or both.
+pub(crate) fn text(name: &str) -> Result<String, Trouble> {
     let mut all = Cli::command();
     all.build();
-    let usage = all.find_subcommand_mut(name).map(|it| format!("{}\n", it.render_long_help()));
-    let lines = page.lines().filter(|line| !line.starts_with("![") && !line.starts_with("<!--"));
-    let lines = Vec::from_iter(lines.map(|line| without_links(line, name)));
-    Some(usage.unwrap_or_default() + &lines.join("\n"))
+    let usage = all.find_subcommand_mut(name).map(|it| it.render_long_help().to_string());
+    let page = TOPICS.iter().find(|(known, _)| *known == name).map(|(_, page)| {
+        let lines =
+            page.lines().filter(|line| !line.starts_with("![") && !line.starts_with("<!--"));
+        Vec::from_iter(lines.map(|line| without_links(line, name))).join("\n")
+    });
+    match (usage, page) {
+        (Some(usage), Some(page)) => Ok(format!("{usage}\n{page}")),
+        (Some(text), None) | (None, Some(text)) => Ok(text.trim_end().to_owned()),
+        (None, None) => {
+            Err(Trouble::usage(format!("there is no command or topic {name:?}"), search(name)))
+        }
+    }
+}
+
+/// Names the topics that mention `word` most often.
+fn search(word: &str) -> String {
+    let word = word.to_lowercase();
+    let counts =
+        TOPICS.iter().map(|(name, page)| (page.to_lowercase().matches(&word).count(), *name));
+    let mut found = Vec::from_iter(counts.filter(|(count, _)| *count > 0));
+    found.sort_by_key(|(count, _)| Reverse(*count));
+    match Vec::from_iter(found.iter().take(FOUND_MAX).map(|(_, name)| *name)).join(", ") {
+        names if names.is_empty() => "`pollux --help` lists them".to_owned(),
+        names => format!("these topics mention it: {names}"),
+    }
 }
 
 /// Replaces each link by its text. A link to another topic than `own` also names the command that prints that topic.
@@ -130,10 +156,16 @@ mod tests {
 
     #[test]
     fn a_topic_with_the_name_of_a_command_has_both_texts() {
-        let text = topic("backup").unwrap();
-        assert!(text.contains("Usage: pollux backup") && text.contains("\n# "), "{text}");
-        assert!(topic("first-hour").unwrap().starts_with("# "));
-        assert_eq!(topic("instance"), None);
+        let both = text("backup").unwrap();
+        assert!(both.contains("Usage: pollux backup") && both.contains("\n# "), "{both}");
+        assert!(text("first-hour").unwrap().starts_with("# "));
+        assert!(!text("instance").unwrap().contains("\n# "));
+    }
+
+    #[test]
+    fn an_unknown_topic_is_searched_for() {
+        assert!(text("Prometheus").unwrap_err().remedy.contains("monitoring"));
+        assert!(text("no such word").unwrap_err().remedy.contains("--help"));
     }
 
     #[test]

@@ -83,11 +83,8 @@ fn do_as_told(arguments: &[OsString]) -> Result<()> {
         [program, words @ ..] if server::is_asked_for_by_name(program) => {
             return server::run(words);
         }
-        [_, help, name]
-            if help == "help"
-                && let Some(text) = help::topic(name) =>
-        {
-            out::say(text);
+        [_, help, name] if help == "help" && !name.starts_with('-') => {
+            out::say(help::text(name)?);
             return Ok(());
         }
         _ => {}

@@ -9,9 +9,8 @@
 //! ```
 //!
 //! Invariants
-//! - A named consumer that is forgotten cannot fill the disk: one that is behind by more than
-//!   [`Retention::consumer_bytes_max`](crate::Retention), or by more than the disk can spare, holds nothing, and has lost its
-//!   place when its segment goes.
+//! - A forgotten consumer cannot fill the disk. When its lag exceeds [`Retention::consumer_bytes_max`](crate::Retention) or the
+//!   spare room of the disk, it no longer keeps segments, and loses its place when its segment goes.
 //! - When records leave the log because the shard's history went another way, consumers are put back to where it did.
 //! - What a consumer has passed is durable with the next manifest, which each closed segment and each checkpoint brings. After a
 //!   crash it may stand a little further back than it did, never further ahead.

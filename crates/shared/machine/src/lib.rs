@@ -14,7 +14,7 @@ use base::number::parse_proc_bytes;
 pub const GROUPS: &str = "/sys/fs/cgroup";
 /// Begins the name of the group that an agent makes for an instance. Such a group does not limit the host.
 pub const INSTANCE_GROUP: &str = "instance-";
-/// The group of the process that archives the logs of all instances. It does not limit the host either.
+/// The control group of the worker, which archives all logs. Its limits are not the host's limits.
 pub const WORKER_GROUP: &str = "transfer-worker";
 /// The group of the agent and of a config server.
 pub const AGENT_GROUP: &str = "agent";

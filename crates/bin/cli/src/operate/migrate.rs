@@ -38,8 +38,8 @@ pub(crate) async fn migrate(command: Migrate) -> Result<()> {
             let next = match finish {
                 true => "the migration has ended".to_owned(),
                 false => format!(
-                    "new writes will be sent to the source until `pollux migrate finish {name}`; none has been confirmed yet.\n\
-                     `pollux migrate back {name}` depends on them: after some writes, check with `pollux migrate verify {name}`"
+                    "writes are copied to the source until `pollux migrate finish {name}`, so that you can roll back.\n\
+                     None has been confirmed yet: after some writes, check with `pollux migrate verify {name}`"
                 ),
             };
             let request =

@@ -206,12 +206,15 @@ fn keys_text(outcome: &KeysOutcome, is_dry: bool) -> String {
         "{added} keys {verb} added, {changed} changed, {removed} removed; {equal} are as they were"
     );
     let lists = [
-        ("added", &examples.added),
-        ("changed", &examples.changed),
-        ("removed", &examples.removed),
+        ("added", &examples.added, added),
+        ("changed", &examples.changed, changed),
+        ("removed", &examples.removed, removed),
     ];
-    for (what, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
+    for (what, names, count) in lists.into_iter().filter(|(_, names, _)| !names.is_empty()) {
         text.push_str(&format!("\n  {what}: {}", names.join(", ")));
+        if *count > names.len() as u64 {
+            text.push_str(&format!(" and {} more", count - names.len() as u64));
+        }
     }
     for warning in warnings {
         text.push_str(&format!("\nwarning: {warning}"));
@@ -367,11 +370,11 @@ mod tests {
         restored.endpoint = None;
         let text = restored_text("shop", &restored, &Destination::InPlace);
         assert!(text.contains("about 2 KiB would be read"), "{text}");
-        let outcome = json!({"added": 1, "changed": 0, "removed": 2, "equal": 3,
+        let outcome = json!({"added": 4, "changed": 0, "removed": 2, "equal": 3,
                              "examples": {"added": ["a"], "changed": [], "removed": ["b", "c"]}});
         assert_eq!(
             keys_text(&serde_json::from_value(outcome).unwrap(), true),
-            "1 keys would be added, 0 changed, 2 removed; 3 are as they were\n  added: a\n  removed: b, c"
+            "4 keys would be added, 0 changed, 2 removed; 3 are as they were\n  added: a and 3 more\n  removed: b, c"
         );
     }
 }

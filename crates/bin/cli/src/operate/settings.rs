@@ -133,7 +133,7 @@ pub(super) async fn user(command: args::User) -> Result<()> {
         args::User::Set { name, user, at, rules } => {
             let (rules, dir) = without_dir(rules, at.dir);
             change(&name, ChangeUser { name: user.clone(), rules: Some(rules) }, &dir).await?;
-            say(format_args!("{name}: user {user} changed"));
+            say(format_args!("{name}: user {user} saved"));
         }
         args::User::Delete { name, user, at } => {
             change(&name, ChangeUser { name: user.clone(), rules: None }, &at.dir).await?;

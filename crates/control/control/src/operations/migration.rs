@@ -297,7 +297,9 @@ pub(crate) fn notes_at_end(
     let instance = match (migration.is_cut_over, migration.complete_keys) {
         (true, _) => format!("{server} no longer follows instance {name}"),
         (false, Some(_)) => {
-            format!("instance {name} takes writes, and may lack the last writes of {server}")
+            format!(
+                "instance {name} is now a separate, writable copy, and may lack the last writes of {server}"
+            )
         }
         (false, None) => {
             format!("instance {name} takes writes, and has ONLY A PART of the keys of {server}")

@@ -245,7 +245,9 @@ impl Region<'_> {
             Some(other) if other != site => Ok(other),
             Some(_) => Err(invalid(format!("region {region} is this region"))),
             None => {
-                Err(ApiError::new(ErrorCode::NotFound, format!("{name} has no region {region}")))
+                let error =
+                    ApiError::new(ErrorCode::NotFound, format!("{name} has no region {region}"));
+                Err(error.hint(format!("`pollux global status {name}` lists its regions")))
             }
         }
     }

@@ -265,7 +265,7 @@ impl<'a> Region<'a> {
         let silent =
             roster.at(Step::Active).filter(was_called).find_map(|it| self.silence_of(&it.site));
         let paused = paused.map(|name| format!("its channels with region {name} are paused"));
-        silent.or(paused).or(busy).or(Some("waits for its admission".to_owned()))
+        silent.or(paused).or(busy).or(Some("waits until the other regions admit it".to_owned()))
     }
 
     fn copy_held_by(self) -> String {

@@ -179,7 +179,7 @@ impl State {
                 format!("a master of instance {name} has changed")
             }
             End { without_cutover: false } if !migration.is_cut_over => format!(
-                "{} still takes the writes: run `pollux migrate cutover {name}` first, or say --without-cutover",
+                "{} takes the writes. To stay there, say --without-cutover. To move to the instance, run `pollux migrate cutover {name}` first",
                 migration.server
             ),
             _ => return None,

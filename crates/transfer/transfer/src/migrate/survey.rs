@@ -216,7 +216,7 @@ fn check_feed(
 ) -> Result<(), String> {
     if !survey.plan.events && allows_psync(master, &mut spare)? {
         if master.info.number("repl_backlog_size").is_some_and(|bytes| bytes < BACKLOG_BYTES_MIN) {
-            let text = "repl-backlog-size is below 16mb: after a short break, all keys may be compared again";
+            let text = "the source's repl-backlog-size is below 16mb: after a short break, all keys may be compared again";
             survey.plan.warnings.push(text.to_owned());
         }
         return Ok(());

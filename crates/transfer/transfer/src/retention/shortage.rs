@@ -23,7 +23,7 @@ use crate::names::FileName;
 
 /// This part of any disk should be free.
 const PART_FREE: u64 = 20;
-/// To free this part of a mark is a help.
+/// Removing files is worthwhile if that frees a tenth of the wanted free space.
 const PART_THAT_HELPS: u64 = 10;
 
 /// The disk of a store.

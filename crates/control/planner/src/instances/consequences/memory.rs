@@ -52,7 +52,7 @@ pub fn promises<'a>(state: &'a State, observed: &Observed, now: Tick) -> BTreeMa
     hosts.into_iter().map(|(host, (_, bytes))| (host, bytes)).collect()
 }
 
-/// A sentence for each host on which the change promises more memory, and more than the host has.
+/// A warning for each overbooked host whose promised memory the change raises.
 pub fn of_change(before: &State, after: &State, observed: &Observed, now: Tick) -> Vec<String> {
     let former = promises(before, observed, now);
     let warning = |(host, bytes): (&str, u64)| {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | exceed the bound | the requests of each wait until it has read its replies |
 //! | and a client moves no byte for 2 s | that client is closed |
-//! | flood the node with single replies | the largest clients are closed at once |
+//! | exceed eight times the bound | the largest clients are closed at once |
 //!
 //! The link of a proxy is held, and never closed. A proxy reads its links whatever its clients do, so the hold ends.
 
