@@ -1,8 +1,8 @@
 //! Three processes of a shard whose links are cut at random while clients write: what a simulation cannot show.
 //!
 //! ```text
-//!   writers --Script--> master <--+-- Strait (cut at a byte, frozen) <-- replica     killed, stopped
-//!                                 `-- Strait                         <-- replica
+//!   writers --Script--> master <--+-- FaultRelay (cut at a byte, frozen) <-- replica     killed, stopped
+//!                                 `-- FaultRelay                         <-- replica
 //!   round:  write and disturb; now and then another master, after SIGKILL or without; rest; POLLUX SCRUB
 //! ```
 //!
@@ -19,10 +19,10 @@ use serde_json::Value;
 
 use crate::client::Client;
 use crate::differential::Script;
+use crate::fault_relay::{Fate, FaultRelay};
 use crate::ports::free_address;
 use crate::random::Random;
 use crate::shard::{Agent, Node};
-use crate::strait::{Fate, Strait};
 use crate::wait::eventually;
 
 const NODES: usize = 3;
@@ -68,7 +68,7 @@ struct Shard {
     endpoint: SocketAddr,
     epoch: u64,
     /// In front of the master, one for each node; that of the master itself is not used.
-    straits: Vec<Strait>,
+    relays: Vec<FaultRelay>,
     /// Full syncs that the process of each node has told of.
     told: Vec<BTreeMap<String, u64>>,
     report: Report,
@@ -86,7 +86,7 @@ pub fn run(plan: &Plan) -> Report {
         master: 0,
         endpoint: free_address(),
         epoch: 0,
-        straits: Vec::new(),
+        relays: Vec::new(),
         told: vec![BTreeMap::new(); NODES],
         report: Report::default(),
     };
@@ -132,11 +132,11 @@ impl Shard {
         let bytes = self.random.next_u64() % CUT_BYTES_MAX;
         let pause = Duration::from_millis(self.random.next_u64() % PAUSE_MS_MAX);
         match self.random.between(0, 9) {
-            0..5 => self.straits[at].cut_now_and_next(Fate::Cut(bytes)),
+            0..5 => self.relays[at].cut_now_and_next(Fate::Cut(bytes)),
             5..7 => {
-                self.straits[at].cut_now_and_next(Fate::Freeze(bytes));
+                self.relays[at].cut_now_and_next(Fate::Freeze(bytes));
                 std::thread::sleep(pause * 3);
-                self.straits[at].cut_now();
+                self.relays[at].cut_now();
             }
             7..9 => {
                 self.nodes[at].signal(Signal::STOP);
@@ -175,7 +175,7 @@ impl Shard {
         self.master = at;
         self.endpoint = free_address();
         let address = self.nodes[at].address;
-        self.straits = (0..NODES).map(|_| Strait::start(address)).collect();
+        self.relays = (0..NODES).map(|_| FaultRelay::start(address)).collect();
         self.nodes[at].agent().make_master(self.epoch, self.endpoint);
         for other in (0..NODES).filter(|other| *other != at) {
             if !self.nodes[other].is_running() {
@@ -186,11 +186,11 @@ impl Shard {
     }
 
     fn count_cuts(&mut self) {
-        self.report.cuts += self.straits.iter().map(Strait::met).sum::<u64>();
+        self.report.cuts += self.relays.iter().map(FaultRelay::met).sum::<u64>();
     }
 
     fn follow(&self, at: usize) {
-        let (master, address) = (self.nodes[self.master].number, self.straits[at].address);
+        let (master, address) = (self.nodes[self.master].number, self.relays[at].address);
         self.nodes[at].agent().make_replica(self.epoch, master, address);
     }
 
@@ -200,9 +200,9 @@ impl Shard {
 
     /// Nothing is cut any more; everybody comes to have what the master has.
     fn rest(&mut self) {
-        for strait in &self.straits {
-            strait.relent();
-            strait.cut_now();
+        for relay in &self.relays {
+            relay.relent();
+            relay.cut_now();
         }
         let mut agents = self.agents();
         let newest = agents[self.master].state()["opid"].as_u64().expect("a number");

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Node (pollux node --dir D) <-- POLLUX ROLE, LEASE, STATE ... -- Agent
-//!     `-- node address <-- Strait <-- replicas
+//!     `-- node address <-- FaultRelay <-- replicas
 //! ```
 
 use std::fs::{self, File};

@@ -5,7 +5,7 @@ use testkit::differential::Script;
 use testkit::random::Random;
 
 use crate::shard::{Node, call, free_endpoint, text};
-use testkit::strait::{Fate, Strait};
+use testkit::fault_relay::{Fate, FaultRelay};
 use testkit::wait::until;
 
 /// A lease that outlasts every test.
@@ -29,25 +29,25 @@ fn links_that_are_cut_at_any_byte_lose_nothing() {
     let mut cuts = 0;
     for seed in 1..=seeds {
         let (old, new) = (((seed - 1) % 2) as usize, (seed % 2) as usize);
-        let strait = Strait::start(nodes[old].address);
+        let relay = FaultRelay::start(nodes[old].address);
         let mut random = Random::new(seed);
-        let (number, address) = (nodes[old].number, strait.address);
+        let (number, address) = (nodes[old].number, relay.address);
         agents[new].order(&format!("ROLE REPLICA {seed} node-{number} {address}"));
         let mut script = Script::generate(seed, STEPS);
         let steps = std::mem::take(&mut script.steps);
         for piece in steps.chunks(STEPS_PER_CUT) {
             // Before: the next link may be there, and cut, at once.
-            let met = strait.met();
+            let met = relay.met();
             // Now, and the link behind it wherever it is by then.
-            strait.cut_now_and_next(Fate::Cut(random.next_u64() % CUT_BYTES_MAX + 1));
+            relay.cut_now_and_next(Fate::Cut(random.next_u64() % CUT_BYTES_MAX + 1));
             script.steps = piece.to_vec();
             script.write_to(&mut client).unwrap();
             // The replica dials when it likes; nothing is faster than that, and a script would be over before.
-            until("another link", || strait.met() > met);
+            until("another link", || relay.met() > met);
         }
-        cuts += strait.met();
-        strait.relent();
-        strait.cut_now();
+        cuts += relay.met();
+        relay.relent();
+        relay.cut_now();
         let at = agents[old].state().opid;
         let state = agents[new].until_at(at);
         assert!(state.full_syncs.is_empty(), "{:?}", state.full_syncs);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use base::{Epoch, NodeId};
 use protocol::handshake::{Hello, Peer};
 use testkit::client::Client;
-use testkit::strait::{Fate, Strait};
+use testkit::fault_relay::{Fate, FaultRelay};
 use testkit::wait::eventually;
 use trust::Name;
 use wire::frame::{Ack, Frame};
@@ -231,22 +231,22 @@ fn replicas_that_return_together_are_served_from_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let (one, mut first, mut client) = master(dir.path(), &[("full-sync-streams-max", "1")]);
     call(&mut client, "SET k 0");
-    let strait = Strait::start(one.address);
+    let relay = FaultRelay::start(one.address);
     let replicas: Vec<Node> = (2..10).map(|number| Node::start(dir.path(), number)).collect();
     let mut agents: Vec<Agent> = replicas.iter().map(Node::agent).collect();
     for agent in &mut agents {
-        agent.order(&format!("ROLE REPLICA 1 node-1 {}", strait.address));
+        agent.order(&format!("ROLE REPLICA 1 node-1 {}", relay.address));
         agent.until_at(1);
     }
     // They hear nothing until all of it is written.
-    (0..10_000).for_each(|_| strait.next(Fate::Cut(0)));
-    strait.cut_now();
+    (0..10_000).for_each(|_| relay.next(Fate::Cut(0)));
+    relay.cut_now();
     let value = vec![b'v'; 64 << 10];
     for _ in 0..500 {
         client.call(&[b"SET", b"k", &value]).unwrap();
     }
     let before = store::memory::used_bytes();
-    strait.relent();
+    relay.relent();
     for agent in &mut agents {
         let state = agent.until_at(501);
         assert!(state.full_syncs.is_empty(), "{:?}", state.full_syncs);

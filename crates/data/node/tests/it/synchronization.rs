@@ -9,8 +9,8 @@ use std::time::Duration;
 use api::{NodeState, SyncState};
 use base::{Epoch, Position, UnixMs};
 use testkit::client::Client;
+use testkit::fault_relay::{Fate, FaultRelay};
 use testkit::random::Random;
-use testkit::strait::{Fate, Strait};
 use testkit::wait::{DEADLINE, until, within};
 use wire::frame::Frame;
 use wire::resp::response::Response;
@@ -56,8 +56,8 @@ fn why_down(state: &NodeState) -> String {
     state.link.as_ref().and_then(|link| link.why_down.clone()).unwrap_or_default()
 }
 
-fn follow(replica: &mut Agent, epoch: u64, master: &Node, strait: &Strait) {
-    let (number, address) = (master.number, strait.address);
+fn follow(replica: &mut Agent, epoch: u64, master: &Node, relay: &FaultRelay) {
+    let (number, address) = (master.number, relay.address);
     replica.order(&format!("ROLE REPLICA {epoch} node-{number} {address}"));
 }
 
@@ -65,7 +65,7 @@ fn follow(replica: &mut Agent, epoch: u64, master: &Node, strait: &Strait) {
 struct Pair {
     first: Agent,
     client: Client,
-    strait: Strait,
+    relay: FaultRelay,
     second: Agent,
     master: Node,
     replica: Node,
@@ -89,10 +89,10 @@ impl Pair {
         let (mut first, mut second) = (master.agent(), replica.agent());
         let mut client = first.make_master(1, free_endpoint(), LONG_MS);
         fill(&mut client);
-        let strait = Strait::start(master.address);
-        follow(&mut second, 1, &master, &strait);
+        let relay = FaultRelay::start(master.address);
+        follow(&mut second, 1, &master, &relay);
         second.until_at(first.state().opid);
-        Pair { first, client, strait, second, master, replica, dir }
+        Pair { first, client, relay, second, master, replica, dir }
     }
 
     /// Has everything fetched anew; the state when that is done.
@@ -128,20 +128,20 @@ fn footprint() -> (usize, usize, u64) {
 #[test]
 fn a_full_sync_that_is_cut_anywhere_goes_on() {
     let mut pair = Pair::start(&[]);
-    let before = pair.strait.passed();
+    let before = pair.relay.passed();
     pair.resync();
     // The relay counts bytes after it has passed them on.
-    until("the whole image", || pair.strait.passed() - before > (KEYS * VALUE_BYTES) as u64);
-    let bytes = pair.strait.passed() - before;
+    until("the whole image", || pair.relay.passed() - before > (KEYS * VALUE_BYTES) as u64);
+    let bytes = pair.relay.passed() - before;
     let mut settled = None;
     for round in 0..50 {
-        let met = pair.strait.met();
-        pair.strait.next(Fate::Cut((bytes + 2000) * round / 49));
+        let met = pair.relay.met();
+        pair.relay.next(Fate::Cut((bytes + 2000) * round / 49));
         call(&mut pair.client, &format!("SET round {round}"));
         call(&mut pair.client, "INCRBY counter 3");
         pair.resync();
-        if pair.strait.met() == met {
-            pair.strait.cut_now();
+        if pair.relay.met() == met {
+            pair.relay.cut_now();
         }
         call(&mut pair.client, &format!("RPUSH rounds {round}"));
         pair.until_level(|_| true);
@@ -172,10 +172,10 @@ fn a_frozen_master_is_left_and_the_rest_fetched_from_it_later() {
     // In front of the answer, in the head, in the middle of the image, and behind it.
     let bytes = (KEYS * VALUE_BYTES) as u64;
     for after in [20, 400, bytes / 2] {
-        pair.strait.next(Fate::Freeze(after));
+        pair.relay.next(Fate::Freeze(after));
         pair.resync();
     }
-    assert_eq!(pair.strait.met(), 3);
+    assert_eq!(pair.relay.met(), 3);
     assert_eq!(count(&pair.second.state().sync_restarts, "resumed"), 1);
     pair.assert_equal();
 }
@@ -198,13 +198,13 @@ fn pruned(dir: &Path, parameters: &[(&str, &str)]) -> (Node, Agent, Client) {
 fn what_has_arrived_outlives_the_process() {
     let dir = tempfile::tempdir().unwrap();
     let (master, mut first, mut client) = pruned(dir.path(), &[]);
-    let strait = Strait::start(master.address);
-    strait.next(Fate::Cut((KEYS * VALUE_BYTES / 2) as u64));
+    let relay = FaultRelay::start(master.address);
+    relay.next(Fate::Cut((KEYS * VALUE_BYTES / 2) as u64));
     // Who comes back hears nothing until then.
-    (0..1000).for_each(|_| strait.next(Fate::Cut(0)));
+    (0..1000).for_each(|_| relay.next(Fate::Cut(0)));
     let replica = Node::start(dir.path(), 2);
-    follow(&mut replica.agent(), 2, &master, &strait);
-    until("the second link", || strait.met() >= 2);
+    follow(&mut replica.agent(), 2, &master, &relay);
+    until("the second link", || relay.met() >= 2);
     let replica = replica.restart(dir.path());
     let files = replica.files("incoming-");
     assert!(files.len() == 1 && files[0].ends_with(".part"), "{files:?}");
@@ -227,15 +227,15 @@ fn what_has_arrived_outlives_the_process() {
 fn a_damaged_image_is_made_anew() {
     let mut pair = Pair::start(&[]);
     let bytes = (KEYS * VALUE_BYTES) as u64;
-    pair.strait.next(Fate::Cut(bytes / 2));
-    (0..1000).for_each(|_| pair.strait.next(Fate::Cut(0)));
+    pair.relay.next(Fate::Cut(bytes / 2));
+    (0..1000).for_each(|_| pair.relay.next(Fate::Cut(0)));
     pair.second.order("RESYNC");
-    until("the second link", || pair.strait.met() >= 2);
+    until("the second link", || pair.relay.met() >= 2);
     let names = pair.master.files("checkpoint-");
     assert_eq!(names.len(), 1, "{names:?}");
     let image = std::fs::OpenOptions::new().write(true).open(pair.master.path(&names[0])).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&image, b"damage", bytes / 4).unwrap();
-    pair.strait.relent();
+    pair.relay.relent();
     let state = pair.until_level(|state| count(&state.full_syncs, "image-damaged") == 1);
     let restarts = &state.sync_restarts;
     assert_eq!((count(restarts, "image-differs"), count(restarts, "resumed")), (1, 0));
@@ -446,7 +446,7 @@ fn a_cut_in_each_stage_is_healed() {
     set(&mut pair, "rdb-key-save-delay 20000");
     pair.second.order("RESYNC");
     pair.second.until(|state| sync(state).stage == "walking");
-    pair.strait.cut_now();
+    pair.relay.cut_now();
     set(&mut pair, "rdb-key-save-delay 0");
     let before = asked(&mut pair);
     pair.until_level(|state| count(&state.full_syncs, "asked") >= before.max(1));
@@ -458,7 +458,7 @@ fn a_cut_in_each_stage_is_healed() {
     let before = asked(&mut pair);
     pair.second.order("RESYNC");
     pair.second.until(|state| sync(state).stage == "waiting" && sync(state).place > 0);
-    pair.strait.cut_now();
+    pair.relay.cut_now();
     set(&mut pair, "full-sync-bytes-per-second 0");
     pair.until_level(|state| count(&state.full_syncs, "asked") > before);
     let at = pair.first.state().opid;
@@ -469,7 +469,7 @@ fn a_cut_in_each_stage_is_healed() {
     let before = asked(&mut pair);
     pair.second.order("RESYNC");
     pair.second.until(|state| sync(state).stage == "receiving" && sync(state).done > 0);
-    pair.strait.cut_now();
+    pair.relay.cut_now();
     set(&mut pair, "full-sync-bytes-per-second 0");
     pair.until_level(|state| count(&state.full_syncs, "asked") > before);
     // Its directory goes with the pair.
@@ -484,7 +484,7 @@ fn a_cut_while_a_replica_loads_is_healed() {
     let before = count(&pair.second.state().full_syncs, "asked");
     pair.second.order("RESYNC");
     pair.second.until(|state| sync(state).stage == "loading");
-    pair.strait.cut_now();
+    pair.relay.cut_now();
     call(&mut pair.client, "SET later 1");
     pair.until_level(|state| count(&state.full_syncs, "asked") > before);
     pair.assert_equal();

@@ -4,10 +4,10 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
+use testkit::fault_relay::{Fate, FaultRelay};
 use testkit::oracle::{Oracle, judge};
 use testkit::ports::free_address;
 use testkit::site::Site;
-use testkit::strait::{Fate, Strait};
 use testkit::wait::listening;
 
 use super::{Own, new_instance, told, wait, wait_archived};
@@ -22,7 +22,7 @@ const LAG_MS: u64 = 15_000;
 /// The server `moto`, with an empty bucket `backups`, and the way there. Killed when dropped.
 pub(super) struct S3 {
     child: Child,
-    way: Strait,
+    way: FaultRelay,
 }
 
 impl S3 {
@@ -37,7 +37,7 @@ impl S3 {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let mut server = S3 { child, way: Strait::start(address) };
+        let mut server = S3 { child, way: FaultRelay::start(address) };
         listening(&mut server.child, address.port()).expect("moto: run ./test to install it");
         let mut stream = TcpStream::connect(address).unwrap();
         let request = format!(

@@ -33,14 +33,14 @@ struct Shared {
 
 /// Stops to accept when it is dropped, and closes what is there.
 #[derive(Debug)]
-pub struct Strait {
+pub struct FaultRelay {
     pub address: SocketAddr,
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Strait {
-    pub fn start(master: SocketAddr) -> Strait {
+impl FaultRelay {
+    pub fn start(master: SocketAddr) -> FaultRelay {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a sound relay");
         let address = listener.local_addr().expect("a sound relay");
         let shared = Arc::new(Shared::default());
@@ -59,7 +59,7 @@ impl Strait {
                 }
             }
         });
-        Strait { address, shared, thread: Some(thread) }
+        FaultRelay { address, shared, thread: Some(thread) }
     }
 
     /// What becomes of the next connection for which nothing was said yet.
@@ -99,7 +99,7 @@ impl Strait {
     }
 }
 
-impl Drop for Strait {
+impl Drop for FaultRelay {
     fn drop(&mut self) {
         self.shared.is_over.store(true, Ordering::Release);
         self.cut_now();
