@@ -34,6 +34,11 @@ impl Dataset {
         missing(client, READ_KEYS, self.keys) + missing(client, READ_FIELDS, self.fields)
     }
 
+    /// Whether a key has the name of a dataset's key.
+    pub fn owns(key: &str) -> bool {
+        key.starts_with("still:")
+    }
+
     /// Number of keys, with that of the hash.
     pub fn key_count(self) -> u64 {
         self.keys + u64::from(self.fields > 0)

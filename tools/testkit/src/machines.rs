@@ -86,7 +86,8 @@ pub struct Terminal {
     pub(crate) dir: PathBuf,
     /// `None`: the host has no disk of its own.
     pub(crate) disk: Option<MountNamespace>,
-    pub(crate) door: Door,
+    /// `None`: the host has no network namespace of its own.
+    pub(crate) door: Option<Door>,
 }
 
 impl Terminal {
@@ -105,7 +106,11 @@ impl Terminal {
         let mut command = self.command();
         command.args(["timeout", "-s", "KILL", &patience.as_secs().to_string(), &self.binary]);
         command.args(args).arg("--dir").arg(&self.dir).stdin(Stdio::null());
-        self.door.on(|| command.output()).expect("nsenter is part of util-linux")
+        let output = match &self.door {
+            Some(door) => door.on(|| command.output()),
+            None => command.output(),
+        };
+        output.expect("nsenter is part of util-linux")
     }
 
     /// The files of this host's nodes.
@@ -368,7 +373,7 @@ impl Machines {
             binary: self.binary.clone(),
             dir: machine.dir.join("data"),
             disk: Some(machine.disk.namespace()),
-            door: self.network.door(host),
+            door: Some(self.network.door(host)),
         }
     }
 

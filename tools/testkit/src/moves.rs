@@ -18,10 +18,6 @@ use crate::cluster::{address, is_ready, list};
 use crate::site::{Site, signal};
 use crate::wait::{DEADLINE, within};
 
-/// The instance that gets another number of shards.
-const INSTANCE: &str = "default";
-const STATUS: &str = "/v1/instances/default";
-
 /// Some stages last for no longer than 20 ms.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 /// Between two looks for the end of a scaling.
@@ -188,15 +184,15 @@ pub struct Outcome {
     pub time: Duration,
 }
 
-/// Gives the instance so many shards, strikes as `case` says, and returns when everything is in its place. Nobody helps.
-pub fn scale(site: &Site, shards: usize, case: Case) -> Outcome {
+/// Scales the instance `name`, strikes as `case` says, and returns when everything is in its place. Nobody helps.
+pub fn scale(site: &Site, name: &str, shards: usize, case: Case) -> Outcome {
     let begun = Instant::now();
-    let command = site.begin(&["instance", "scale", INSTANCE, "--shards", &shards.to_string()]);
-    let victim = wait_stage(site, shards, case);
+    let command = site.begin(&["instance", "scale", name, "--shards", &shards.to_string()]);
+    let victim = wait_stage(site, name, shards, case);
     if let Some(pid) = victim {
         case.blow.strike(site, pid);
     }
-    wait_scaled(site, shards, victim.filter(|_| case.blow == Blow::Killed));
+    wait_scaled(site, name, shards, victim.filter(|_| case.blow == Blow::Killed));
     let time = begun.elapsed();
     let output = command.wait_with_output().expect("our child");
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -204,15 +200,19 @@ pub fn scale(site: &Site, shards: usize, case: Case) -> Outcome {
     Outcome { was_struck: victim.is_some(), time }
 }
 
+fn status(site: &Site, name: &str) -> Option<Value> {
+    site.get(&format!("/v1/instances/{name}"))
+}
+
 fn has_shards(instance: &Value, shards: usize) -> bool {
     instance["scaling"].is_null() && list(&instance["shards"]).len() == shards
 }
 
 /// The process to strike, as soon as a move is at the stage; `None`: the instance has its shards, and no look found one there.
-fn wait_stage(site: &Site, shards: usize, case: Case) -> Option<u32> {
+fn wait_stage(site: &Site, name: &str, shards: usize, case: Case) -> Option<u32> {
     let mut before = Value::Null;
     let found = within(SCALING_MAX, LOOK_EVERY, "a move at its stage", || {
-        let instance = site.get(STATUS)?;
+        let instance = status(site, name)?;
         let now = &instance["scaling"];
         let found = case.stage.find(&before, now);
         let pid = found.and_then(|shards| case.part.pid(site, &instance, &shards));
@@ -225,10 +225,10 @@ fn wait_stage(site: &Site, shards: usize, case: Case) -> Option<u32> {
 }
 
 /// Waits until the instance has its shards with all nodes and proxies, and the process that was killed is in no status any more.
-fn wait_scaled(site: &Site, shards: usize, killed: Option<u32>) {
+fn wait_scaled(site: &Site, name: &str, shards: usize, killed: Option<u32>) {
     let mut last = Value::Null;
     let is_scaled = within(SCALING_MAX, END_EVERY, "everything in its place", || {
-        last = site.get(STATUS)?;
+        last = status(site, name)?;
         let nodes = list(&last["shards"]).iter().flat_map(|shard| list(&shard["nodes"]));
         let mut processes = nodes.chain(list(&last["proxies"]));
         let is_gone = killed.is_none() || processes.all(|process| pid(process) != killed);
@@ -251,10 +251,10 @@ pub struct Spread {
 }
 
 /// Waits until each slot is served by one master, and no node has keys of other slots than those of its shard.
-pub fn wait_spread(site: &Site) -> Spread {
+pub fn wait_spread(site: &Site, name: &str) -> Spread {
     let mut last = Spread::default();
     let found = within(DEADLINE, COUNT_EVERY, "each slot and its keys at one shard", || {
-        last = look(site)?;
+        last = look(site, name)?;
         let is_clean = last.unserved + last.contested == 0 && last.left_over == 0;
         is_clean.then_some(last)
     });
@@ -262,8 +262,8 @@ pub fn wait_spread(site: &Site) -> Spread {
 }
 
 /// Asks every node; `None`: there is no status now.
-fn look(site: &Site) -> Option<Spread> {
-    let instance = site.get(STATUS)?;
+fn look(site: &Site, name: &str) -> Option<Spread> {
+    let instance = status(site, name)?;
     let reads: Vec<String> = key_of_each_slot().iter().map(|key| format!("GET {key}")).collect();
     let mut masters = vec![0_usize; Slot::COUNT];
     let mut spread = Spread::default();

@@ -88,7 +88,7 @@ impl Regions {
     /// The operator's terminal in a region.
     pub fn terminal(&self, region: usize) -> Terminal {
         let (binary, door) = (self.binary.clone(), self.network.door(region));
-        Terminal { binary, dir: self.data(region), disk: None, door }
+        Terminal { binary, dir: self.data(region), disk: None, door: Some(door) }
     }
 
     /// Runs a command that must succeed, with one space between its arguments. Returns its standard output.

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::client::Client;
 use crate::leases;
+use crate::machines::Terminal;
 use crate::ports::free_address;
 use crate::rest::{Rest, request};
 use crate::wait::{DEADLINE, eventually, within};
@@ -137,6 +138,12 @@ impl Site {
     #[track_caller]
     pub fn run_line(&self, line: &str) -> String {
         self.run(&line.split(' ').collect::<Vec<&str>>())
+    }
+
+    /// A terminal that runs commands on the directory, and does not borrow the site.
+    pub fn terminal(&self) -> Terminal {
+        let binary = self.binary.to_string_lossy().into_owned();
+        Terminal { binary, dir: self.data(), disk: None, door: None }
     }
 
     /// Starts `pollux` with these arguments on the directory.
@@ -405,19 +412,25 @@ pub fn discarded_ops(shard: &Value) -> u64 {
 }
 
 /// Sends a signal to a process that the test started; one that is gone already is fine.
+///
+/// After SIGSTOP it waits until the process stands still: the other threads run on until one thread has taken the signal.
 pub fn signal(pid: u32, signal: Signal) {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a pid");
-    match kill_process(pid, signal) {
+    match kill_process(i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a pid"), signal) {
         Ok(()) | Err(rustix::io::Errno::SRCH) => {}
-        Err(errno) => panic!("cannot signal {pid:?}: {errno}"),
+        Err(errno) => panic!("cannot signal {pid}: {errno}"),
+    }
+    if signal == Signal::STOP {
+        eventually("a stopped process to stand still", || (!has_running_thread(pid)).then_some(()));
     }
 }
 
-/// Whether a process stands still since a SIGSTOP.
-pub fn is_stopped(pid: u32) -> bool {
-    let told = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The state comes after the program's name, which is in brackets.
-    told.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('T'))
+/// A thread that waits in the kernel (`D`) stops before it runs any code of its own again.
+fn has_running_thread(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok()).any(|stat| {
+        // The state comes after the program's name, which is in brackets.
+        stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['R', 'S']))
+    })
 }
 
 /// Pids of all processes whose command line names a path in `dir`.

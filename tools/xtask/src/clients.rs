@@ -11,7 +11,6 @@ use rustix::process::Signal;
 use testkit::followers::{Programs, followers};
 use testkit::site::{Site, master, pid, signal};
 
-use crate::mastership::Spread;
 use crate::servers::Binary;
 
 const STUCK: Duration = Duration::from_secs(10);
@@ -78,4 +77,26 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
         println!("{what:<10}  {name:<17}  {}", Spread(gaps));
     }
     Ok(())
+}
+
+/// Median and extremes.
+struct Spread<'a>(&'a [Duration]);
+
+impl std::fmt::Display for Spread<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut sorted = self.0.to_vec();
+        sorted.sort_unstable();
+        let (Some(first), Some(last)) = (sorted.first(), sorted.last()) else {
+            return f.write_str("nothing measured");
+        };
+        let median = sorted[sorted.len() / 2];
+        write!(
+            f,
+            "median {} ms, {} to {} ms in {} rounds",
+            median.as_millis(),
+            first.as_millis(),
+            last.as_millis(),
+            sorted.len()
+        )
+    }
 }

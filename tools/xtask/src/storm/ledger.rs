@@ -46,6 +46,12 @@ struct History {
     deleted: Option<Time>,
 }
 
+impl History {
+    fn has_acknowledged(&self, held: &[u64]) -> bool {
+        self.writes.iter().any(|write| write.acknowledged.is_some() && held.contains(&write.serial))
+    }
+}
+
 /// The histories of all keys.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
@@ -53,6 +59,8 @@ pub(super) struct Ledger {
     serials: u64,
     /// Number of acknowledged writes.
     pub(super) acknowledged: u64,
+    /// `Some` while `async` may lose writes: the number of lost writes and removals that were excused.
+    pub(super) excused: Option<u64>,
 }
 
 impl Ledger {
@@ -101,6 +109,25 @@ impl Ledger {
         lost
     }
 
+    /// Calls [`Ledger::excuse_loss`] for every key. The writers must be paused.
+    pub(super) fn excuse_losses(&mut self, contents: &Contents) {
+        for key in Vec::from_iter(self.keys.keys().cloned()) {
+            self.excuse_loss(&key, contents.get(&key).map_or(&[], Vec::as_slice));
+        }
+    }
+
+    /// While losses are excused, counts the acknowledged writes and the DEL that a key lacks. They then count as sent without a reply.
+    pub(super) fn excuse_loss(&mut self, key: &str, held: &[u64]) {
+        let (Some(excused), Some(history)) = (&mut self.excused, self.keys.get_mut(key)) else {
+            return;
+        };
+        if history.delete_sent.is_none() || history.has_acknowledged(held) {
+            let missing = history.writes.iter_mut().filter(|write| !held.contains(&write.serial));
+            let lost = missing.filter_map(|write| write.acknowledged.take());
+            *excused += lost.chain(history.deleted.take()).count() as u64;
+        }
+    }
+
     fn history(&mut self, key: &str) -> &mut History {
         self.keys.entry(key.to_owned()).or_default()
     }
@@ -130,10 +157,7 @@ impl Ledger {
     pub(super) fn judge_key(&self, key: &str, held: &[u64], window: Window) -> Option<String> {
         let history = self.keys.get(key)?;
         let is_before = |time: Option<Time>| time.is_some_and(|time| time < window.from);
-        let has_acknowledged = history
-            .writes
-            .iter()
-            .any(|write| write.acknowledged.is_some() && held.contains(&write.serial));
+        let has_acknowledged = history.has_acknowledged(held);
         if has_acknowledged && is_before(history.deleted) {
             return Some(format!("{key}: back from the dead, with {held:?}"));
         }
@@ -217,6 +241,21 @@ mod tests {
             let mut ledger = ledger();
             assert_eq!(ledger.accept_loss(at(since), &left), lost);
             assert_eq!(ledger.judge(&left, window).len(), wrong, "since {since}");
+        }
+    }
+
+    #[test]
+    fn only_losses_are_excused_and_each_is_counted_once() {
+        let window = Window { from: at(60), until: at(61) };
+        for (keys, allowed, excused, wrong) in [
+            (contents(&[("b", &[2])]), Some(0), Some(0), 0),
+            (contents(&[("a", &[1])]), Some(0), Some(2), 0),
+            (contents(&[("a", &[1])]), None, None, 2),
+            (contents(&[("b", &[2, 2])]), Some(0), Some(0), 1),
+        ] {
+            let mut ledger = Ledger { excused: allowed, ..ledger() };
+            (0..2).for_each(|_| ledger.excuse_losses(&keys));
+            assert_eq!((ledger.excused, ledger.judge(&keys, window).len()), (excused, wrong));
         }
     }
 

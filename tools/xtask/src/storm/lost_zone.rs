@@ -9,7 +9,6 @@
 //! A write may be lost only if the preview of `zone failover` has announced that, and never if the standby zone had it before.
 //! Other faults pause meanwhile, because they restart hosts and mend the network.
 
-use std::sync::PoisonError;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -110,7 +109,7 @@ fn links(ones: &[usize], others: &[usize]) -> impl Iterator<Item = (usize, usize
 /// Lets the standby zone go on, and compares its data. That zone had all writes from before `protected`.
 fn fail_over(operator: &mut Operator<'_>, standby: usize, protected: Time) -> Result<()> {
     let storm = operator.storm;
-    let _paused = storm.writing.write().unwrap_or_else(PoisonError::into_inner);
+    let _paused = storm.pause_writers();
     let (line, mut since) = (format!("zone failover {}", NAMES[standby]), Time::MAX);
     operator.insist(|operator| {
         let (asked, plan) = operator.wait(|operator| {

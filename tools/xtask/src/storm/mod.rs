@@ -12,6 +12,7 @@
 //! ```
 //!
 //! The seed chooses operations and faults. How they interleave is up to the machine, so a seed does not repeat a run exactly.
+//! [`scripts`] use the same parts in a fixed order.
 
 mod auto_groups;
 mod batches;
@@ -25,39 +26,44 @@ mod import;
 mod interruptions;
 mod ledger;
 mod lost_zone;
+mod meter;
 mod migration;
 mod operations;
 mod operator;
 mod regions;
+pub(crate) mod scripts;
 mod searcher;
 mod upgrade;
 mod values;
 mod writers;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard};
+use std::time::Instant;
 use std::{fmt, thread};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use definitions::Definitions;
+use faults::Fault;
 use hot_keys::HotKeys;
 use ledger::{Ledger, Time, Window};
+use meter::Meter;
 use operations::{OPERATIONS, Operation};
 use operator::{Counts, Operator};
+use scripts::Size;
 use serde_json::Value;
 use testkit::cluster::list;
 use testkit::machines::{CLIENTS, Hardware, Launch, Machines, NAMES};
 use testkit::random::Random;
 use writers::{Route, Writer};
 
-use crate::faults::kinds::Kind;
-use crate::faults::round::keep_hosts;
 use crate::servers::Binary;
 
 const INSTANCE: &str = "storm";
 const PORT: u16 = 6400;
+/// The default length of a random storm.
+const MINUTES: u64 = 5;
 /// Six shards, a restored copy and a replaced instance need their logs at the same time.
 const HARDWARE: Hardware = Hardware { disk_bytes: 3 << 30, has_handicap: true };
 const WRITERS: [Route; 4] = [Route::Endpoint, Route::Endpoint, Route::Direct, Route::Direct];
@@ -65,7 +71,7 @@ const WRITERS: [Route; 4] = [Route::Endpoint, Route::Endpoint, Route::Direct, Ro
 const ALARMS_OF_THE_PAST: [&str; 4] =
     ["node-restarts", "full-syncs", "latency-high", "slow-commands"];
 
-/// Run random operations together with random faults on three hosts
+/// Run random operations together with random faults on three hosts, or a fixed script
 ///
 /// Clients write all types to an instance of the cluster edition with durability sync. Fails if a write is lost, doubled or back from
 /// the dead, if a backup does not restore the data of its moment, if a command keeps failing without faults, or if health is not
@@ -74,9 +80,14 @@ const ALARMS_OF_THE_PAST: [&str; 4] =
 #[derive(clap::Args)]
 #[command(after_help = choices())]
 pub(crate) struct Options {
-    /// For how long new operations begin
-    #[arg(long, default_value_t = 5)]
-    minutes: u64,
+    /// Run a fixed script instead of random operations
+    #[arg(long, value_name = "NAME", value_parser = scripts::names(), conflicts_with_all = ["operations", "faults", "regions", "busy"])]
+    script: Option<String>,
+    /// List the scripts with their options
+    #[arg(long)]
+    list: bool,
+    #[command(flatten)]
+    size: Size,
     /// With an odd seed backups are in a shared directory, else on each host. Seeds 2, 3, 6, 7 and so on encrypt backups.
     /// With seeds 4 to 7, 12 to 15 and so on, every host runs `pollux host run`.
     /// With a multiple of 3 the searched documents are JSON, beside a Bloom filter. redis-server cannot load these from an export
@@ -108,11 +119,13 @@ struct Storm {
     hosts: Mutex<Vec<String>>,
     /// The address of the clients, and of the redis-server that is imported.
     clients: String,
-    /// Where the endpoint may be.
+    /// The port of the endpoint, and where the endpoint may be.
+    port: u16,
     endpoints: Vec<String>,
     /// The nodes' own addresses for clients, as the operator saw them last.
     nodes: Mutex<Vec<String>>,
     ledger: Mutex<Ledger>,
+    meter: Mutex<Meter>,
     /// The operations that may lose acknowledged writes.
     losses: Mutex<Vec<Window>>,
     /// Writers share this lock from a request to its reply. The operator takes it to pause them.
@@ -129,17 +142,31 @@ impl Storm {
         Storm {
             begun: Instant::now(),
             region,
+            port: PORT,
             endpoints: hosts.iter().map(|host| format!("{host}:{PORT}")).collect(),
             hosts: Mutex::new(hosts),
             clients,
             nodes: Mutex::default(),
             ledger: Mutex::default(),
+            meter: Mutex::default(),
             losses: Mutex::default(),
             writing: RwLock::default(),
             is_calm: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
             failure: Mutex::default(),
         }
+    }
+
+    /// A storm on one host without a network namespace, so the port must be free on this machine.
+    fn on_loopback(port: u16) -> Storm {
+        let host = "127.0.0.1".to_owned();
+        let endpoints = vec![format!("{host}:{port}")];
+        Storm { port, endpoints, ..Storm::new("", vec![host.clone()], host) }
+    }
+
+    /// Waits for the replies to all requests. No writer sends a request while the guard lives.
+    fn pause_writers(&self) -> RwLockWriteGuard<'_, ()> {
+        self.writing.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn hosts(&self) -> Vec<String> {
@@ -209,8 +236,12 @@ fn instance(status: &Value) -> &Value {
 fn choices() -> String {
     let row = |name: &str, what: &str| format!("  {name:<13} {what}\n");
     let operations: String = OPERATIONS.iter().map(|one| row(one.name, one.what)).collect();
-    let faults: String = faults::kinds().map(|one| row(one.name, one.what)).collect();
-    format!("Operations:\n{operations}\nFaults:\n{faults}\n{}", regions::choices(row))
+    let faults: String = faults::of_storm().map(|one| row(one.name, one.what)).collect();
+    let regions = regions::choices(row);
+    let scripted = Vec::from_iter(faults::of_scripts().map(|one| one.name)).join(", ");
+    format!(
+        "Operations:\n{operations}\nFaults:\n{faults}\n{regions}\nFaults with --script faults:\n  {scripted}"
+    )
 }
 
 /// The rows that a list names; all rows without a list.
@@ -226,6 +257,14 @@ fn choose<T: Copy>(
 }
 
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    if options.list {
+        print!("{}", scripts::list());
+        return Ok(());
+    }
+    if let Some(name) = &options.script {
+        return scripts::play(root, &options.bin.path(root)?, name, options.seed, &options.size)
+            .map(drop);
+    }
     if let Some(count) = options.regions {
         return regions::run(root, options, count.into());
     }
@@ -242,8 +281,8 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     if has_json(options.seed) {
         operations.retain(|operation| operation.name != "export");
     }
-    let kinds: Vec<&Kind> =
-        choose(faults::kinds().collect(), |one| one.name, options.faults.as_deref())?;
+    let kinds: Vec<&Fault> =
+        choose(faults::of_storm().collect(), |one| one.name, options.faults.as_deref())?;
     ensure!(!operations.is_empty(), "a storm needs an operation");
     let bin = options.bin.path(root)?.to_string_lossy().into_owned();
     let launch = if options.seed % 8 >= 4 { Launch::HostRun } else { Launch::Invited };
@@ -268,7 +307,7 @@ fn play(
     machines: &Mutex<Machines>,
     options: &Options,
     chosen: &[&'static Operation],
-    kinds: &[&'static Kind],
+    kinds: &[&'static Fault],
 ) -> (Counts, u64) {
     let mut seeds = Random::new(options.seed);
     let store = store_flags(options.seed, locked(machines).network.dir());
@@ -303,7 +342,7 @@ fn play(
         scope.spawn(|| documents.search(storm, options.seed));
         scope.spawn(|| batches::run(storm, options.seed));
         scope.spawn(|| definitions.run(storm, options.seed));
-        let time = Duration::from_secs(60 * options.minutes);
+        let time = options.size.time(MINUTES);
         if let Err(error) = operations::run(&mut operator, chosen, time) {
             storm.fail(format!("{error:#}"));
         }
@@ -367,4 +406,17 @@ fn afterwards(operator: &mut Operator<'_>, definitions: &Definitions) -> Result<
     operator.command(&format!("instance verify {INSTANCE}"))?;
     operations::restore_all(operator)?;
     operator.check_at_rest()
+}
+
+/// Copies the disks of all hosts, the status and the events to a new directory that stays.
+fn keep_hosts(machines: &Machines, why: &str) -> Result<PathBuf> {
+    let dir = tempfile::Builder::new().prefix("pollux-faults-").tempdir()?.keep();
+    machines.save(&dir);
+    for (args, file) in
+        [(&["status"][..], "status.txt"), (&["events", "--limit", "500"], "events.txt")]
+    {
+        std::fs::write(dir.join(file), machines.pollux(args).stdout)?;
+    }
+    std::fs::write(dir.join("why.txt"), why)?;
+    Ok(dir)
 }

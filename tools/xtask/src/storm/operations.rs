@@ -1,7 +1,6 @@
 //! The operations of a storm, as a table. A new operation of Pollux gets a row here.
 
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -462,7 +461,7 @@ fn undo_mistake(
     options: impl FnOnce(&mut Operator<'_>, &str) -> Result<String>,
 ) -> Result<()> {
     let storm = operator.storm;
-    let _paused = storm.writing.write().unwrap_or_else(PoisonError::into_inner);
+    let _paused = storm.pause_writers();
     let id = backup(operator)?;
     let (contents, _) = operator.read(PORT)?;
     let victim = contents.keys().find(|key| key.contains(":rest:")).context("no resting key")?;
@@ -622,7 +621,7 @@ fn undelete(operator: &mut Operator<'_>) -> Result<()> {
 /// Destroys a shard right after a backup. The shard comes back from its archive, or begins empty and gets its keys from the backup.
 fn lost_shard(operator: &mut Operator<'_>) -> Result<()> {
     let storm = operator.storm;
-    let _paused = storm.writing.write().unwrap_or_else(PoisonError::into_inner);
+    let _paused = storm.pause_writers();
     let backup = backup(operator)?;
     let status = operator.look()?;
     let shard = operator.random.pick(list(&status["shards"]));

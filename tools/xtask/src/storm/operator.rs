@@ -19,7 +19,7 @@ use testkit::random::Random;
 use testkit::wait::within;
 
 use super::ledger::{Contents, Window};
-use super::{INSTANCE, PORT, Storm, instance, locked, values};
+use super::{INSTANCE, Storm, instance, locked, values};
 
 /// A command that takes longer is killed; its operation goes on.
 const COMMAND_TIME: Duration = Duration::from_secs(90);
@@ -81,6 +81,8 @@ pub(super) struct Operator<'s> {
     pub(super) reachable: Vec<usize>,
     /// `None` in a storm of regions.
     pub(super) machines: Option<&'s Mutex<Machines>>,
+    /// Whether a failed step is repeated. In a script the first failure counts.
+    pub(super) repeats: bool,
     /// The slots of each shard at the last look.
     slots: BTreeMap<String, SlotSet>,
 }
@@ -95,7 +97,18 @@ impl<'s> Operator<'s> {
         let (counts, backups, slots) = Default::default();
         let (random, reachable, machines) =
             (Random::new(seed), (0..terminals.len()).collect(), None);
-        Operator { storm, random, counts, store, backups, terminals, reachable, machines, slots }
+        Operator {
+            storm,
+            random,
+            counts,
+            store,
+            backups,
+            terminals,
+            reachable,
+            machines,
+            repeats: true,
+            slots,
+        }
     }
 
     /// Waits for the end of the present fault. No fault begins and no program is restarted while the guard lives.
@@ -133,7 +146,7 @@ impl<'s> Operator<'s> {
     /// Repeats a step until it succeeds. No new fault begins after its first failure.
     pub(super) fn insist<T>(&mut self, mut step: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
         let mut outcome = step(self);
-        let Err(first) = &outcome else { return outcome };
+        let (Err(first), true) = (&outcome, self.repeats) else { return outcome };
         self.storm.log(format_args!("to be repeated: {first:#}"));
         self.counts.repeated += 1;
         let was_calm = self.storm.is_calm.swap(true, Ordering::Relaxed);
@@ -237,7 +250,7 @@ impl<'s> Operator<'s> {
 
     /// Compares the running instance with the ledger.
     pub(super) fn compare(&mut self) -> Result<()> {
-        let (mut contents, window) = self.read(PORT)?;
+        let (mut contents, window) = self.read(self.storm.port)?;
         contents.retain(|key, _| self.storm.owns(key));
         let wrong = locked(&self.storm.ledger).judge(&contents, window);
         self.accept("the running instance", &wrong)

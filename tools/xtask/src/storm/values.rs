@@ -3,6 +3,7 @@
 use std::io;
 
 use testkit::client::{Client, Response};
+use testkit::dataset::Dataset;
 use wire::resp::response::encode_command;
 
 use super::ledger::Contents;
@@ -12,7 +13,7 @@ const BATCH: usize = 200;
 /// Stands for anything in a value that no writer can have put there. No write has this serial, so the judge reports the key.
 const GARBAGE: u64 = 0;
 
-/// A type of value. In its commands `K` stands for the key, and `N` for the serial.
+/// A type of value. In its commands `K` stands for the key, `T` for its twin in the same slot, and `N` for the serial.
 pub(super) struct Type {
     pub(super) name: &'static str,
     write: &'static [&'static str],
@@ -57,6 +58,14 @@ pub(super) const TYPES: &[Type] = &[
     },
 ];
 
+/// Two keys that change in one transaction. Only scripts write pairs.
+pub(super) const PAIR: &Type = &Type {
+    name: "pair",
+    write: &["MULTI", "RPUSH K N", "RPUSH T N", "EXEC"],
+    read: &["MULTI", "LRANGE K 0 -1", "LRANGE T 0 -1", "EXEC"],
+    serials: of_twins,
+};
+
 fn number(word: &str) -> u64 {
     word.parse().unwrap_or(GARBAGE)
 }
@@ -85,6 +94,12 @@ fn of_pairs(words: Vec<String>) -> Vec<u64> {
     numbers(words).chunks(2).map(whole).collect()
 }
 
+fn of_twins(words: Vec<String>) -> Vec<u64> {
+    let mut serials = numbers(words);
+    let twin = serials.split_off(serials.len() / 2);
+    if serials == twin { serials } else { vec![GARBAGE] }
+}
+
 /// A TTL of -1 means that the key has lost its deadline.
 fn after_ttl(mut words: Vec<String>) -> Vec<u64> {
     match words.remove(0).as_str() {
@@ -94,7 +109,16 @@ fn after_ttl(mut words: Vec<String>) -> Vec<u64> {
 }
 
 fn type_of(key: &str) -> Option<&'static Type> {
-    TYPES.iter().find(|kind| key.split(':').next() == Some(kind.name))
+    TYPES.iter().chain([PAIR]).find(|kind| key.split(':').next() == Some(kind.name))
+}
+
+fn is_pair(key: &str) -> bool {
+    type_of(key).is_some_and(|kind| kind.name == PAIR.name)
+}
+
+/// The number of keys that hold these contents.
+pub(super) fn key_count(contents: &Contents) -> u64 {
+    (contents.len() + contents.keys().filter(|key| is_pair(key)).count()) as u64
 }
 
 /// Commands that are sent together. The reply to the last command counts.
@@ -111,6 +135,7 @@ impl Request {
                 .split(' ')
                 .map(|word| match word {
                     "K" => key.to_owned(),
+                    "T" => format!("{{{key}}}:twin"),
                     "N" | "N," => word.replace('N', &serial.to_string()),
                     _ => word.to_owned(),
                 })
@@ -129,7 +154,7 @@ impl Request {
     }
 
     pub(super) fn delete(key: &str) -> Request {
-        Request::new(&["DEL K"], key, 0)
+        Request::new(&[if is_pair(key) { "DEL K T" } else { "DEL K" }], key, 0)
     }
 
     pub(super) fn call(&self, client: &mut Client) -> io::Result<Response> {
@@ -167,9 +192,10 @@ pub(super) fn words(reply: Response) -> io::Result<Vec<String>> {
     }
 }
 
-/// Reads all keys of an instance.
+/// Reads all keys of an instance, except those of a [`Dataset`]. A twin is read with its pair.
 pub(super) fn contents(client: &mut Client) -> io::Result<Contents> {
-    let keys = words(client.call(&[b"KEYS", b"*"])?)?;
+    let mut keys = words(client.call(&[b"KEYS", b"*"])?)?;
+    keys.retain(|key| !Dataset::owns(key) && !key.ends_with("}:twin"));
     let mut contents = Contents::new();
     for batch in keys.chunks(BATCH) {
         let requests: Vec<Request> = batch.iter().map(|key| Request::read(key)).collect();
@@ -187,10 +213,12 @@ mod tests {
 
     #[test]
     fn half_a_transaction_and_a_lost_deadline_are_garbage() {
-        let rows: [(&str, &[&str], &[u64]); 6] = [
+        let rows: [(&str, &[&str], &[u64]); 8] = [
             ("string:1", &["4,15,"], &[4, 15]),
             ("stream:1", &["1-0", "n", "4", "1-1", "n", "15"], &[4, 15]),
             ("transaction:1", &["4", "4", "15"], &[4, GARBAGE]),
+            ("pair:1", &["4", "15", "4", "15"], &[4, 15]),
+            ("pair:1", &["4", "15", "4"], &[GARBAGE]),
             ("deadline:1", &["600", "4"], &[4]),
             ("deadline:1", &["-2"], &[]),
             ("deadline:1", &["-1", "4"], &[GARBAGE]),

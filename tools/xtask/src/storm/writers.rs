@@ -13,8 +13,8 @@ use base::Slot;
 use testkit::client::{Client, Response};
 use testkit::random::Random;
 
-use super::ledger::Window;
-use super::values::{Request, TYPES, serials};
+use super::ledger::{Time, Window};
+use super::values::{PAIR, Request, TYPES, serials};
 use super::{Storm, locked};
 
 /// Keys that a writer has at a time.
@@ -23,11 +23,30 @@ const KEYS: usize = 64;
 const WRITES_PER_KEY: usize = 30;
 /// Keys that are written once, before the storm, and that every move has to carry.
 const RESTING_KEYS: usize = 2_000;
-const PAUSE: Duration = Duration::from_millis(10);
-const RECONNECT: Duration = Duration::from_millis(50);
-const REPLY_TIME: Duration = Duration::from_secs(3);
+/// In a random storm the writers leave the CPU to the hosts, and give up on a silent server early.
+const GENTLE: Pace = Pace {
+    pause: Duration::from_millis(10),
+    reconnect: Duration::from_millis(50),
+    reply_time: Duration::from_secs(3),
+    pairs_percent: 0,
+};
+/// In a script the writers keep replication busy, and their pauses are measured.
+const FULL_SPEED: Pace = Pace {
+    pause: Duration::ZERO,
+    reconnect: Duration::from_millis(5),
+    reply_time: Duration::from_secs(30),
+    pairs_percent: 20,
+};
 /// In the error of a proxy that lost a shard after it had sent the request.
 pub(super) const OPEN: &str = "may have been";
+
+#[derive(Clone, Copy)]
+struct Pace {
+    pause: Duration,
+    reconnect: Duration,
+    reply_time: Duration,
+    pairs_percent: u64,
+}
 
 /// How a writer reaches the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +60,9 @@ pub(super) enum Route {
 pub(super) struct Writer<'s> {
     storm: &'s Storm,
     route: Route,
+    pace: Pace,
+    /// When the last write was acknowledged, or the operator's pause ended.
+    last_write: Time,
     name: String,
     random: Random,
     /// Number of keys that the writer has begun.
@@ -57,6 +79,8 @@ impl<'s> Writer<'s> {
         Writer {
             storm,
             route,
+            pace: GENTLE,
+            last_write: storm.now(),
             name: name.to_owned(),
             random: Random::new(seed),
             begun: 0,
@@ -64,6 +88,10 @@ impl<'s> Writer<'s> {
             current: None,
             owners: BTreeMap::new(),
         }
+    }
+
+    pub(super) fn at_full_speed(self) -> Writer<'s> {
+        Writer { pace: FULL_SPEED, ..self }
     }
 
     /// Writes the keys that rest from then on.
@@ -79,10 +107,12 @@ impl<'s> Writer<'s> {
         let mut keys: Vec<String> = (0..KEYS).map(|_| self.new_key()).collect();
         let mut ending = Vec::new();
         while !self.storm.is_over() {
-            thread::sleep(PAUSE);
+            thread::sleep(self.pace.pause);
             let Ok(_writing) = self.storm.writing.try_read() else {
                 // After a restore in place these addresses may be of the replaced instance.
                 (self.connections, self.owners, self.current) = Default::default();
+                thread::sleep(self.pace.reconnect);
+                self.last_write = self.storm.now();
                 continue;
             };
             let at = self.random.between(0, KEYS - 1);
@@ -98,17 +128,25 @@ impl<'s> Writer<'s> {
 
     fn new_key(&mut self) -> String {
         self.begun += 1;
-        format!("{}:{}:{}", self.random.pick(TYPES).name, self.name, self.begun)
+        let is_pair = self.random.chance(self.pace.pairs_percent);
+        let kind = if is_pair { PAIR } else { self.random.pick(TYPES) };
+        format!("{}:{}:{}", kind.name, self.name, self.begun)
     }
 
     fn write(&mut self, key: &str) {
         let storm = self.storm;
         let Some(address) = self.connect(key) else { return };
-        let serial = locked(&storm.ledger).send(key, storm.now());
+        let sent = storm.now();
+        let serial = locked(&storm.ledger).send(key, sent);
         match self.call(&address, key, &Request::write(key, serial)) {
             Ok(Response::Error(text)) if !text.contains(OPEN) => locked(&storm.ledger).refuse(key),
             Ok(Response::Error(_)) | Err(_) => {}
-            Ok(_) => locked(&storm.ledger).acknowledge(key, storm.now()),
+            Ok(_) => {
+                let now = storm.now();
+                locked(&storm.meter).note_write(now - sent, now - self.last_write);
+                locked(&storm.ledger).acknowledge(key, now);
+                self.last_write = now;
+            }
         }
     }
 
@@ -120,6 +158,7 @@ impl<'s> Writer<'s> {
         let reply = self.call(&address, key, &Request::read(key));
         let Ok(held) = reply.and_then(|reply| serials(key, reply)) else { return false };
         let window = Window { from, until: storm.now() };
+        locked(&storm.ledger).excuse_loss(key, &held);
         let wrong = locked(&storm.ledger).judge_key(key, &held, window);
         if let Some(wrong) = wrong {
             storm.fail(format!("a read at {address}: {wrong}"));
@@ -152,7 +191,7 @@ impl<'s> Writer<'s> {
         let owner = self.owners.get(&Slot::of(key.as_bytes()));
         let address = owner.or(self.current.as_ref())?.clone();
         if !self.connections.contains_key(&address) {
-            let Ok(client) = Client::connect_within(&address, REPLY_TIME) else {
+            let Ok(client) = Client::connect_within(&address, self.pace.reply_time) else {
                 self.forget(&address);
                 return None;
             };
@@ -163,6 +202,7 @@ impl<'s> Writer<'s> {
 
     fn call(&mut self, address: &str, key: &str, request: &Request) -> io::Result<Response> {
         let reply = request.call(self.connections.get_mut(address).expect("it was connected"));
+        locked(&self.storm.meter).note_reply(&reply);
         match &reply {
             Ok(Response::Error(text)) => match text.split(' ').collect::<Vec<_>>()[..] {
                 ["MOVED", _, owner] if self.route == Route::Direct => {
@@ -181,6 +221,6 @@ impl<'s> Writer<'s> {
         self.connections.remove(address);
         self.owners.retain(|_, owner| owner != address);
         self.current = None;
-        thread::sleep(RECONNECT);
+        thread::sleep(self.pace.reconnect);
     }
 }

@@ -3,7 +3,7 @@
 //! Its own writers pause, and their writes reach another region first. So the ledgers stay exact.
 //! The other regions go on writing and deleting, and the returning region must bring no deleted key back.
 
-use std::sync::{PoisonError, RwLockWriteGuard};
+use std::sync::RwLockWriteGuard;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -111,7 +111,7 @@ fn pause_writers<'s>(
     region: &mut Region<'s>,
     partner: &mut Region<'s>,
 ) -> Result<RwLockWriteGuard<'s, ()>> {
-    let paused = region.operator.storm.writing.write().unwrap_or_else(PoisonError::into_inner);
+    let paused = region.operator.storm.pause_writers();
     send_markers(region, partner)?;
     Ok(paused)
 }

@@ -31,7 +31,7 @@ use testkit::regions::{NAMES, Regions};
 
 use super::operator::Operator;
 use super::writers::{Route, Writer};
-use super::{ALARMS_OF_THE_PAST, Ending, INSTANCE, Options, PORT, Storm, choose, locked};
+use super::{ALARMS_OF_THE_PAST, Ending, INSTANCE, MINUTES, Options, PORT, Storm, choose, locked};
 
 /// Name of the global instance.
 const GLOBAL: &str = "world";
@@ -125,7 +125,7 @@ fn play(
         }
         let seed = seeds.next_u64();
         let faults = scope.spawn(move || faults::run(storms, clusters, kinds, seed));
-        let time = Duration::from_secs(60 * options.minutes);
+        let time = options.size.time(MINUTES);
         let done = operate(&mut regions, chosen, time, &mut seeds);
         drop(endings);
         (done, faults.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))

@@ -8,7 +8,7 @@ use serde_json::Value;
 use testkit::client::Client;
 use testkit::cluster::{Instance, list, running};
 use testkit::oracle::{Account, Oracle, Work, judge};
-use testkit::site::{Site, is_stopped, master, pid};
+use testkit::site::{Site, master, pid};
 use testkit::wait::eventually;
 
 use super::{POLLUX, expect, ok, text};
@@ -97,7 +97,6 @@ fn a_stopped_master_delays_no_other_shard(instance: &Instance<'_>) -> Vec<Accoun
     let writers = Writers::start(instance, "stopped");
     replace_master(instance, SHARD, |pid| {
         instance.site.signal(pid, Signal::STOP);
-        eventually("the master to stand still", || is_stopped(pid).then_some(()));
         let before = writers.0[SHARD].acknowledged();
         for shard in (0..writers.0.len()).filter(|shard| *shard != SHARD) {
             writers.0[shard].wait_for(100);

@@ -1,4 +1,4 @@
-//! A process fails in the middle of a move of slots. `cargo xtask moves` tries all of them, at each stage.
+//! A process fails in the middle of a move of slots. The storm's script `moves` tries each process at each stage.
 
 use testkit::cluster::running;
 use testkit::dataset::Dataset;
@@ -18,10 +18,10 @@ fn a_master_that_dies_while_it_gives_slots_away_loses_nothing() {
     workload.go_on();
     // Commands on the slots are held there: neither shard serves them when it dies.
     let case = Case { stage: Stage::Fenced, part: Part::GivingMaster, blow: Blow::Killed };
-    let outcome = scale(&site, 3, case);
+    let outcome = scale(&site, "default", 3, case);
     workload.go_on();
 
     let held = look(&mut site.client(), dataset, &[workload.stop()]);
     assert!(held.is_clean(), "{outcome:?} {held:?}\n{}", site.everything_printed());
-    wait_spread(&site);
+    wait_spread(&site, "default");
 }

@@ -1,4 +1,4 @@
-//! What can break, as a table. Each begins, lasts and ends before it returns.
+//! The kinds of fault, as tables. Each fault begins, lasts and ends before its function returns.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use testkit::client::{Client, Response};
-use testkit::machines::{CLIENTS, Machines, Master, NAMES};
+use testkit::machines::{CLIENTS, Machines, Master, NAMES, ROLES};
 use testkit::random::Random;
-use testkit::site::signal;
+use testkit::site::{self, signal};
 
-use super::round::INSTANCES;
+/// The instances of the script `faults`: the name, which is also the durability class, and the port.
+pub(crate) const CLASSES: [(&str, u16); 3] = [("async", 6401), ("sync", 6402), ("strict", 6403)];
 
 /// A kind of fault.
-pub(crate) struct Kind {
+pub(crate) struct Fault {
     pub(crate) name: &'static str,
     pub(crate) what: &'static str,
     /// Breaks something and makes it whole again.
@@ -23,7 +24,7 @@ pub(crate) struct Kind {
 /// Instances whose masters were hit.
 pub(crate) type Struck = BTreeSet<String>;
 
-/// Where it happens.
+/// The hosts that a fault hits.
 pub(crate) struct Scene<'a> {
     pub(crate) machines: &'a mut Machines,
     pub(crate) masters: Vec<Master>,
@@ -32,82 +33,93 @@ pub(crate) struct Scene<'a> {
     pub(crate) longest: Duration,
 }
 
-pub(crate) const KINDS: &[Kind] = &[
-    Kind { name: "kill", what: "`kill -9` of the masters of all instances", strike: kill },
-    Kind {
+/// For the random storm and for scripts.
+pub(super) const COMMON: &[Fault] = &[
+    Fault { name: "kill", what: "`kill -9` of the masters of all instances", strike: kill },
+    Fault {
         name: "cut-off",
         what: "a master's host and the other two do not reach each other; clients reach all",
         strike: |scene| scene.isolate(true, true),
     },
-    Kind {
+    Fault {
         name: "cut-out",
         what: "what a master's host sends to the other two is lost, not what they send",
         strike: |scene| scene.isolate(true, false),
     },
-    Kind {
+    Fault {
         name: "cut-in",
         what: "what the other two send to a master's host is lost, not what it sends",
         strike: |scene| scene.isolate(false, true),
     },
-    Kind {
+    Fault {
         name: "cut-pair",
         what: "a master's host and another one do not reach each other, both reach the third",
         strike: |scene| scene.cut_pair(true),
     },
-    Kind {
+    Fault {
         name: "cut-pair-out",
         what: "what a master's host sends to another one is lost",
         strike: |scene| scene.cut_pair(false),
     },
-    Kind {
+    Fault {
         name: "cut-clients",
         what: "clients and a master's host do not reach each other",
         strike: cut_clients,
     },
-    Kind {
+    Fault {
         name: "stop",
         what: "SIGSTOP of the masters of all instances, for a while",
         strike: stop,
     },
-    Kind {
+    Fault {
         name: "stop-host",
         what: "SIGSTOP of everything on a master's host, for a while",
         strike: stop_host,
     },
-    Kind {
+    Fault {
         name: "starve",
         what: "a master's host gets a tenth of its time, in pieces of 10 ms",
         strike: starve,
     },
-    Kind {
+    Fault {
         name: "full-disk",
         what: "the disk of a master's host is full to the last byte",
         strike: full_disk,
     },
-    Kind {
-        name: "clock",
-        what: "the clock of all masters is set by up to two hours, either way",
-        strike: clock,
-    },
-    Kind { name: "kill-config", what: "`kill -9` of all config servers", strike: kill_config },
-    Kind {
+    Fault { name: "kill-config", what: "`kill -9` of all config servers", strike: kill_config },
+    Fault {
         name: "reboot",
         what: "everything on a master's host dies at once and is started again",
         strike: reboot,
     },
-    Kind {
+    Fault {
         name: "reboot-all",
         what: "everything dies at once; the hosts are started again in any order",
         strike: reboot_all,
     },
-    Kind {
-        name: "several",
-        what: "several of these, each right behind the one before",
-        strike: several,
+];
+
+/// Only for the random storm, whose hosts have proxies, slow disks and wrong clocks.
+pub(super) const MILD: &[Fault] = &[
+    Fault { name: "kill-one", what: "`kill -9` of any process", strike: kill_one },
+    Fault { name: "stop-one", what: "SIGSTOP of any process, for a while", strike: stop_one },
+    Fault { name: "slow-line", what: "a host sends 0.5 to 5 Mbit/s", strike: slow_line },
+    Fault { name: "slow-disk", what: "each fsync of a host takes 50 to 800 ms", strike: slow_disk },
+    Fault {
+        name: "wrong-clock",
+        what: "the clock of a host is off by up to two hours, either way",
+        strike: wrong_clock,
     },
 ];
-/// How many there are without `several`, the last.
-const SINGLE: usize = KINDS.len() - 1;
+
+/// Only for scripts: these two faults know the instances of [`CLASSES`].
+pub(super) const CLOCK: Fault = Fault {
+    name: "clock",
+    what: "the clock of all masters is set by up to two hours, either way",
+    strike: clock,
+};
+pub(super) const SEVERAL: Fault =
+    Fault { name: "several", what: "three to five faults without a pause", strike: several };
 
 impl Scene<'_> {
     /// The host of some master.
@@ -120,16 +132,16 @@ impl Scene<'_> {
     }
 
     /// Instances with their master on a host.
-    pub(crate) fn on(&self, host: usize) -> Struck {
+    fn on(&self, host: usize) -> Struck {
         let masters = self.masters.iter().filter(|master| master.host == host);
         masters.map(|master| master.instance.clone()).collect()
     }
 
-    fn all(&self) -> Struck {
+    pub(crate) fn all(&self) -> Struck {
         self.masters.iter().map(|master| master.instance.clone()).collect()
     }
 
-    /// Those that are gone stay out: their number may be another's by now.
+    /// Skips masters that have ended: another process may have their pid by now.
     fn signal_masters(&self, what: Signal) {
         let is_there =
             |master: &&Master| self.machines.pids_of(master.host, "node").contains(&master.pid);
@@ -148,7 +160,7 @@ impl Scene<'_> {
     }
 
     /// Lets the fault last.
-    pub(crate) fn last(&mut self) {
+    fn last(&mut self) {
         thread::sleep(self.duration());
     }
 
@@ -173,7 +185,7 @@ impl Scene<'_> {
         self.cut_between(host, other, both)
     }
 
-    /// What `host` sends to `other` is lost for a while, and what it is sent from there if it is cut on both sides.
+    /// Drops the packets from `host` to `other` for a while; with `both`, also those in the other direction.
     fn cut_between(&mut self, host: usize, other: usize, both: bool) -> Struck {
         self.machines.network.cut(host, other);
         if both {
@@ -235,7 +247,7 @@ fn full_disk(scene: &mut Scene<'_>) -> Struck {
 fn clock(scene: &mut Scene<'_>) -> Struck {
     let hours_ms = 2 * 3_600_000;
     let mut struck = Struck::new();
-    for (instance, port) in INSTANCES {
+    for (instance, port) in CLASSES {
         let skew_ms = scene.random.between(0, 2 * hours_ms) as i64 - hours_ms as i64;
         let skew_ms = skew_ms.to_string();
         for endpoint in scene.machines.endpoints(port) {
@@ -258,7 +270,7 @@ fn kill_config(scene: &mut Scene<'_>) -> Struck {
     let pids: Vec<u32> = pids.collect();
     // All servers get the signal before the first wait, so that they die together.
     pids.iter().for_each(|pid| signal(*pid, Signal::KILL));
-    pids.into_iter().for_each(testkit::site::wait_for_end);
+    pids.into_iter().for_each(site::wait_for_end);
     scene.all()
 }
 
@@ -284,12 +296,65 @@ fn reboot_all(scene: &mut Scene<'_>) -> Struck {
 fn several(scene: &mut Scene<'_>) -> Struck {
     let mut struck = Struck::new();
     for _ in 0..scene.random.between(3, 5) {
-        let kind = scene.random.pick(&KINDS[..SINGLE]);
-        struck.append(&mut (kind.strike)(scene));
-        // Who is master by now, if that can be told soon.
+        let fault = COMMON.get(scene.random.between(0, COMMON.len())).unwrap_or(&CLOCK);
+        struck.append(&mut (fault.strike)(scene));
+        // Update the masters, if the cluster recovers soon.
         if let Ok(masters) = scene.machines.wait_ready(Duration::from_secs(3)) {
             scene.masters = masters;
         }
     }
     struck
+}
+
+fn any_host(scene: &mut Scene<'_>) -> usize {
+    scene.random.between(0, NAMES.len() - 1)
+}
+
+/// A process of any role, with its host and role.
+fn any_process(scene: &mut Scene<'_>) -> Option<(usize, &'static str, u32)> {
+    let (host, role) = (any_host(scene), *scene.random.pick(&ROLES));
+    let pids = scene.machines.pids_of(host, role);
+    (!pids.is_empty()).then(|| (host, role, *scene.random.pick(&pids)))
+}
+
+fn kill_one(scene: &mut Scene<'_>) -> Struck {
+    let Some((host, _, pid)) = any_process(scene) else { return Struck::new() };
+    site::kill(pid);
+    scene.on(host)
+}
+
+fn stop_one(scene: &mut Scene<'_>) -> Struck {
+    let Some((host, role, pid)) = any_process(scene) else { return Struck::new() };
+    signal(pid, Signal::STOP);
+    scene.last();
+    // The agent may have replaced the process meanwhile.
+    if scene.machines.pids_of(host, role).contains(&pid) {
+        signal(pid, Signal::CONT);
+    }
+    scene.on(host)
+}
+
+fn slow_line(scene: &mut Scene<'_>) -> Struck {
+    let host = any_host(scene);
+    scene.machines.network.throttle(host, Some(scene.random.between(500, 5_000)));
+    scene.last();
+    scene.machines.network.throttle(host, None);
+    scene.on(host)
+}
+
+fn slow_disk(scene: &mut Scene<'_>) -> Struck {
+    let host = any_host(scene);
+    let delay = Duration::from_millis(scene.random.between(50, 800) as u64);
+    scene.machines.handicap(host).delay_fsync(delay);
+    scene.last();
+    scene.machines.handicap(host).delay_fsync(Duration::ZERO);
+    scene.on(host)
+}
+
+fn wrong_clock(scene: &mut Scene<'_>) -> Struck {
+    let host = any_host(scene);
+    scene.machines.handicap(host).set_clock(scene.random.between(0, 14_400) as i64 - 7_200);
+    scene.last();
+    scene.machines.handicap(host).set_clock(0);
+    scene.on(host)
 }
