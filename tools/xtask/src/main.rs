@@ -4,7 +4,6 @@
 
 mod alarms;
 mod awake;
-mod bounds;
 mod clients;
 mod compat;
 mod crash_states;

@@ -9,7 +9,6 @@ use anyhow::{Context as _, Result, ensure};
 use super::case::{Bound, Case, Figures, Limit, Size, Topic};
 use super::runner::Outcome;
 use super::setup::{Lab, Program, Setup, output};
-use crate::bounds::median;
 
 const PAGE: &str = "docs/reference/performance.md";
 /// The generated part of the page follows this line.
@@ -118,7 +117,15 @@ impl Section {
                 text += &row.line(has_names, (!is_page).then(|| self.bounds_of(row)));
             }
         }
+        for (case, what) in self.skipped() {
+            text += &format!("\nNot measured: {case}. This case needs {what}.\n");
+        }
         text
+    }
+
+    /// The name of each skipped case, and what the case needs.
+    fn skipped(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.outcomes.iter().filter_map(|it| Some((it.case.name.as_str(), it.case.lacks?)))
     }
 
     fn measured(&self) -> impl Iterator<Item = (&Case, &[Figures])> {
@@ -186,6 +193,13 @@ fn sort_by_ratio(rows: &mut [Row<'_>]) -> String {
     )
 }
 
+/// Panics if there are no values.
+fn median(values: impl IntoIterator<Item = f64>) -> f64 {
+    let mut values = Vec::from_iter(values);
+    values.sort_unstable_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
 /// Three significant digits, or all digits before the point.
 fn rounded(value: f64) -> String {
     let decimals = [99.95, 9.995, 0.1].iter().filter(|limit| value.abs() < **limit).count();
@@ -196,10 +210,8 @@ fn rounded(value: f64) -> String {
 pub(super) fn verdict(sections: &[Section]) -> Result<()> {
     let mut failures = Vec::new();
     for section in sections {
-        for Outcome { case, .. } in &section.outcomes {
-            if let Some(what) = case.lacks {
-                println!("skipped: {}: {}: needs {what}", section.topic.name, case.name);
-            }
+        for (case, what) in section.skipped() {
+            println!("skipped: {}: {case}: needs {what}", section.topic.name);
         }
         match section.missed(true) {
             goals if goals.len() > WORST_ROWS * 2 => {
@@ -220,7 +232,7 @@ pub(super) fn write_page(root: &Path, lab: &Lab, sections: &[Section]) -> Result
         return Ok(());
     }
     let mut generated = format!("\n{}", circumstances(lab)?);
-    for section in sections.iter().filter(|section| !section.rows().is_empty()) {
+    for section in sections {
         generated += &format!("\n{}", section.text(true));
     }
     let old = fs::read_to_string(root.join(PAGE)).context(PAGE)?;

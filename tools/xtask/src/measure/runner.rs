@@ -11,7 +11,7 @@ use testkit::load::Length;
 use super::case::{Case, Figures, Topic, Work};
 use super::deployment::{Deployment, ask, wait_for_text};
 use super::load::{Data, Load};
-use super::setup::{Lab, Program, Setup};
+use super::setup::{Lab, Program, Setup, Shape};
 
 pub(super) struct Outcome {
     pub(super) case: Case,
@@ -138,7 +138,7 @@ impl Running {
         if self.data.replace(data.to_vec()).is_some() {
             ask(&mut deployment.client()?, "FLUSHALL")?;
         }
-        if deployment.compacts() {
+        if deployment.setup.shape == Shape::Server {
             wait_for_text(deployment.port, "INFO memory", "lazyfree_pending_objects:0")?;
         }
         data.iter().try_for_each(|data| data.fill(deployment.port))?;

@@ -13,7 +13,7 @@ pub(super) const COMMANDS: Topic = Topic {
     name: "commands",
     title: "Throughput and CPU",
     about: "A million keys, values of 64 bytes, 50 connections, fsync every second. The server has one core.\n\
-            CPU time is for one request, and includes the compaction of the log.",
+            CPU time is for one request. Only a run with `--large` includes the compaction of the log.",
     cases: commands,
 };
 
@@ -32,12 +32,17 @@ pub(super) const THREADS: Topic = Topic {
     cases: threads,
 };
 
-const SERVERS: [Setup; 4] = [REDIS_7, REDIS_8, VALKEY, POLLUX];
+const NO_COMPACTION: &str = "--auto-aof-rewrite-percentage 0";
 const GET: &str = "GET key:64:{key}";
 const SET: &str = "SET key:64:{key} {value}";
 const SIMPLE: [(&str, &str); 2] = [("GET", GET), ("SET", SET)];
 /// For each depth of the pipeline, the share of the CPU time of Redis 7 that a GET or SET may take.
 const SHARES_MAX: [(u64, f64); 3] = [(1, 0.90), (16, 0.55), (64, 0.45)];
+
+/// In a round of normal length, chance would decide which servers compact their logs.
+fn servers(size: Size) -> [Setup; 4] {
+    [REDIS_7, REDIS_8, VALKEY, POLLUX].map(|setup| setup.with(size.pick("", NO_COMPACTION, "")))
+}
 
 fn load(size: Size, request: &str, keys: u64) -> Load {
     let time = Duration::from_millis(size.pick(10, 500, 2000));
@@ -57,15 +62,15 @@ fn commands(size: Size) -> Vec<Case> {
     for (name, request) in SIMPLE {
         for &clients in size.pick::<&[usize]>(&[500], &[500], &[1, 500, 5000]) {
             let load = on_strings(size, request).clients(clients);
-            add(name, &format!(", clients: {clients}"), &SERVERS, load);
+            add(name, &format!(", clients: {clients}"), &servers(size), load);
         }
     }
     for (name, load, usual_pipeline) in other_requests(size) {
         for &pipeline in size.pick(&[16][..], usual_pipeline.as_slice(), &[1, 16, 64]) {
-            add(name, "", &SERVERS, load.clone().pipeline(pipeline));
+            add(name, "", &servers(size), load.clone().pipeline(pipeline));
         }
     }
-    let with_tls = SERVERS.map(|setup| Setup { has_tls: true, ..setup });
+    let with_tls = servers(size).map(|setup| Setup { has_tls: true, ..setup });
     for (name, request) in SIMPLE {
         for &pipeline in size.pick::<&[u64]>(&[1], &[1], &[1, 16]) {
             add(name, ", TLS", &with_tls, on_strings(size, request).pipeline(pipeline));
@@ -78,8 +83,8 @@ fn promised(size: Size) -> impl Iterator<Item = Case> {
     SIMPLE.into_iter().flat_map(move |(name, request)| {
         SHARES_MAX.map(|(pipeline, share)| {
             let load = on_strings(size, request).pipeline(pipeline);
-            Case::load(format!("{name}, pipeline {pipeline}"), &SERVERS, load, &[CPU, RATE])
-                .bound(CPU, Times(share, REDIS_7))
+            Case::load(format!("{name}, pipeline {pipeline}"), &servers(size), load, &[CPU, RATE])
+                .bound(CPU, Times(share, servers(size)[0]))
         })
     })
 }
@@ -119,7 +124,7 @@ fn other_requests(size: Size) -> [(&'static str, Load, Option<u64>); 19] {
 
 /// Many short measurements over all types and sizes, to find the commands in which Pollux is furthest behind.
 fn sweep(size: Size) -> Vec<Case> {
-    let setups = [REDIS_8, VALKEY, POLLUX].map(|it| it.with("--auto-aof-rewrite-percentage 0"));
+    let setups = [REDIS_8, VALKEY, POLLUX].map(|it| it.with(NO_COMPACTION));
     let (mut data, mut requests) = (Vec::new(), Vec::new());
     let lines = include_str!("sweep.txt").lines();
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {

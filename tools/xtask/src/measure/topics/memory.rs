@@ -26,7 +26,7 @@ fn cases(size: Size) -> Vec<Case> {
     let each = |name: &str, figure, data: Data| {
         // Without a log, nothing but the data grows.
         let setups = [REDIS_8, VALKEY, POLLUX].map(|setup| setup.with("--appendonly no"));
-        let data = Data { count: size.scale(data.count), keys: size.scale(data.keys), ..data };
+        let data = Data::new(data.request, size.scale(data.count));
         Case::procedure(name, &setups, move |lab, setup| bytes_for_each(lab, setup, &data, figure))
     };
     let resident = |name: &str, request: &str, count| each(name, RESIDENT, Data::new(request, count));
@@ -34,7 +34,6 @@ fn cases(size: Size) -> Vec<Case> {
         let elements = (0..size).map(|at| format!(" {}", element.replace('#', &at.to_string())));
         resident(name, &format!("{command} key:{{key}}{}", String::from_iter(elements)), 1_000_000 / size)
     };
-    let streams = Data { keys: 100_000, ..Data::new("XADD key:{key} * field value:000000", 1_000_000) };
     let (keys, connections) = (size.scale(5_000_000), size.scale(10_000));
     let name = format!("{keys} strings of 64 bytes, {connections} connections");
     vec![
@@ -48,7 +47,7 @@ fn cases(size: Size) -> Vec<Case> {
         collection("set of 10 members", "SADD", "member:{six}", 10),
         collection("set of 10 integers", "SADD", "1{six}", 10),
         collection("sorted set of 10 members", "ZADD", "# member:{six}", 10),
-        each("entry of a stream of 10", RESIDENT, streams),
+        resident("stream of 10 entries", &["XADD key:{key} * field value:000000"; 10].join("; "), 100_000),
         resident("field of a large hash", "HSET big key:{key} value:000000", 1_000_000),
         resident("member of a large set", "SADD big key:{key}", 1_000_000),
         resident("member of a large sorted set", "ZADD big {n} key:{key}", 1_000_000),

@@ -79,7 +79,8 @@ fn phases(lab: &Lab, setup: Setup, write: &str, read: &str, keys: u64) -> Result
     let mut load = PacedLoad { port: pair.port, request, keys, rate: None };
     let highest = highest_steady_rate(&mut load, step_ms)?;
     figures.add("highest steady load, commands/s", highest);
-    load.rate = Some(highest / 2.0);
+    ensure!(highest > 0.0 || lab.size == Size::Quick, "no load is steady: is the machine busy?");
+    load.rate = (highest > 0.0).then_some(highest / 2.0);
     let phases: [(&str, Phase); 3] =
         [("BGSAVE", save), ("full sync", full_sync), ("backup", back_up)];
     for _ in 0..rounds {
@@ -120,8 +121,7 @@ fn highest_steady_rate(load: &mut PacedLoad, step_ms: u64) -> Result<f64> {
         // One failure may be the machine's fault.
         if is_steady()? || is_steady()? { low = middle } else { high = middle }
     }
-    // On a busy machine no step may be steady.
-    Ok(if low > 0.0 { low } else { high })
+    Ok(low)
 }
 
 /// The most bytes by which the memory of a server grows during `work`.
