@@ -34,7 +34,7 @@ impl Dataset {
         missing(client, READ_KEYS, self.keys) + missing(client, READ_FIELDS, self.fields)
     }
 
-    /// Whether a key has the name of a dataset's key.
+    /// Whether `key` belongs to a dataset, judged by its prefix.
     pub fn owns(key: &str) -> bool {
         key.starts_with("still:")
     }

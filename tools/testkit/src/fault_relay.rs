@@ -1,4 +1,4 @@
-//! A relay between a replica and its master that cuts, or freezes, what it passes on at a byte that the test names.
+//! A TCP relay between a replica and its master. It closes or freezes a connection at a byte offset that the test chooses.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{Read as _, Write as _};
@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
 
-/// What becomes of a connection.
+/// The fault to inject into a connection, if any.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
     /// Everything passes.
     Whole,
-    /// It is closed behind so many bytes of the master.
+    /// The connection is closed after this many bytes from the master.
     Cut(u64),
-    /// Nothing passes to the replica behind so many bytes of the master, until an end is closed.
+    /// After this many bytes from the master, nothing more reaches the replica. This lasts until one end closes.
     Freeze(u64),
 }
 
@@ -23,15 +23,15 @@ struct Shared {
     fates: Mutex<VecDeque<Fate>>,
     /// Bytes of the master that were passed on, over all connections.
     passed: AtomicU64,
-    /// Fates that were met: connections cut or frozen.
+    /// The number of connections that were cut or frozen.
     met: AtomicU64,
-    /// Both ends of the connections that are there, by number.
+    /// Both sockets of each open connection, by connection number.
     sockets: Mutex<BTreeMap<u64, [TcpStream; 2]>>,
     connections: AtomicU64,
     is_over: AtomicBool,
 }
 
-/// Stops to accept when it is dropped, and closes what is there.
+/// A running relay. When it is dropped, it stops accepting connections and closes the open ones.
 #[derive(Debug)]
 pub struct FaultRelay {
     pub address: SocketAddr,
@@ -50,10 +50,10 @@ impl FaultRelay {
                 if there.is_over.load(Ordering::Acquire) {
                     return;
                 }
-                // Held until the connection can be cut: see `cut_now_and_next`.
+                // The lock is held until the connection can be cut: see `cut_now_and_next`.
                 let mut fates = there.fates.lock().expect("a sound relay");
                 let fate = fates.pop_front().unwrap_or(Fate::Whole);
-                // The master may be away; then its replica finds a closed door.
+                // If the master is down, the replica's connection is closed.
                 if let Ok(master) = TcpStream::connect(master) {
                     pass(&there, replica.expect("a sound relay"), master, fate);
                 }
@@ -62,21 +62,21 @@ impl FaultRelay {
         FaultRelay { address, shared, thread: Some(thread) }
     }
 
-    /// What becomes of the next connection for which nothing was said yet.
+    /// Queues a fate. Each new connection takes the oldest queued fate.
     pub fn next(&self, fate: Fate) {
         self.shared.fates.lock().expect("a sound relay").push_back(fate);
     }
 
-    /// Closes the connections that are there, and says what becomes of the next one.
+    /// Closes all open connections, and queues a fate for the next connection.
     ///
-    /// In one step: a connection that came in between would take the fate and be closed, or escape both.
+    /// Both happen atomically. Otherwise a connection that arrived in between would take the fate and be closed, or escape both.
     pub fn cut_now_and_next(&self, fate: Fate) {
         let mut fates = self.shared.fates.lock().expect("a sound relay");
         self.cut_now();
         fates.push_back(fate);
     }
 
-    /// Forgets what was said for connections to come.
+    /// Clears the queued fates.
     pub fn relent(&self) {
         self.shared.fates.lock().expect("a sound relay").clear();
     }
@@ -91,7 +91,7 @@ impl FaultRelay {
         self.shared.met.load(Ordering::Acquire)
     }
 
-    /// Closes the connections that are there.
+    /// Closes all open connections.
     pub fn cut_now(&self) {
         for [one, other] in self.shared.sockets.lock().expect("a sound relay").values() {
             close(one, other);
@@ -103,7 +103,7 @@ impl Drop for FaultRelay {
     fn drop(&mut self) {
         self.shared.is_over.store(true, Ordering::Release);
         self.cut_now();
-        // Ends the wait for a connection.
+        // Wakes the thread that is blocked in `accept`.
         drop(TcpStream::connect(self.address));
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
@@ -113,7 +113,7 @@ impl Drop for FaultRelay {
     }
 }
 
-/// Whether a connection has ended; whoever is frozen waits for it.
+/// Whether a connection has ended. The thread of a frozen connection waits for this flag.
 #[derive(Debug, Default)]
 struct Ended(Mutex<bool>, Condvar);
 
@@ -138,7 +138,7 @@ fn pass(shared: &Arc<Shared>, replica: TcpStream, master: TcpStream, fate: Fate)
             if length == 0 {
                 break;
             }
-            // Taken to the end: a socket that is closed over unread bytes takes back what it has sent.
+            // Keep reading until the end: closing a socket with unread input resets it, which can discard sent data.
             is_heard = is_heard && to.write_all(&chunk[..length]).is_ok();
         }
         close(&from, &to);

@@ -184,7 +184,7 @@ pub struct Outcome {
     pub time: Duration,
 }
 
-/// Scales the instance `name`, strikes as `case` says, and returns when everything is in its place. Nobody helps.
+/// Scales the instance `name`, injects the fault of `case`, and waits until the scaling completes without intervention.
 pub fn scale(site: &Site, name: &str, shards: usize, case: Case) -> Outcome {
     let begun = Instant::now();
     let command = site.begin(&["instance", "scale", name, "--shards", &shards.to_string()]);

@@ -140,7 +140,7 @@ impl Site {
         self.run(&line.split(' ').collect::<Vec<&str>>())
     }
 
-    /// A terminal that runs commands on the directory, and does not borrow the site.
+    /// Returns a terminal that runs commands on the site's directory, without borrowing the site.
     pub fn terminal(&self) -> Terminal {
         let binary = self.binary.to_string_lossy().into_owned();
         Terminal { binary, dir: self.data(), disk: None, door: None }
@@ -413,7 +413,7 @@ pub fn discarded_ops(shard: &Value) -> u64 {
 
 /// Sends a signal to a process that the test started; one that is gone already is fine.
 ///
-/// After SIGSTOP it waits until the process stands still: the other threads run on until one thread has taken the signal.
+/// After SIGSTOP, waits until all threads have stopped: they keep running until one of them has handled the signal.
 pub fn signal(pid: u32, signal: Signal) {
     match kill_process(i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a pid"), signal) {
         Ok(()) | Err(rustix::io::Errno::SRCH) => {}
@@ -424,7 +424,8 @@ pub fn signal(pid: u32, signal: Signal) {
     }
 }
 
-/// A thread that waits in the kernel (`D`) stops before it runs any code of its own again.
+/// Whether a thread of the process has not stopped yet.
+/// A thread that waits in the kernel (`D`) counts as stopped, because it stops before it runs any code of its own again.
 fn has_running_thread(pid: u32) -> bool {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok()).any(|stat| {

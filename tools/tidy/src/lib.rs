@@ -1,6 +1,6 @@
 //! Checks of the source tree and of the manual's generated tables.
 //!
-//! They are quick, so `./test` runs them as tests. `xtask`, which takes long to build, offers the checks as a task.
+//! They are quick, so `./test` runs them as tests. `xtask` also offers them as a task, but takes long to build.
 
 pub mod pages;
 mod rules;

@@ -79,7 +79,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Median and extremes.
+/// Displays the median, the minimum and the maximum of some durations.
 struct Spread<'a>(&'a [Duration]);
 
 impl std::fmt::Display for Spread<'_> {

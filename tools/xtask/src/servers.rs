@@ -87,7 +87,7 @@ impl Server {
         Server::with_usual_arguments(command, dir, more)
     }
 
-    /// The same for Redis or Valkey. The server has a log, as Pollux has.
+    /// Starts Redis or Valkey on the files in `dir`. The AOF is enabled, because Pollux also writes a log.
     pub(crate) fn redis(program: &Path, dir: &Path, more: &[&str]) -> Result<Server> {
         let mut command = Command::new(program);
         command.args([
@@ -110,7 +110,7 @@ impl Server {
         Server::start(command, port, dir)
     }
 
-    /// Returns when the server listens at `port`. Its output goes to a file beside `dir`.
+    /// Runs `command`, and waits until the server listens on `port`. The server's output goes to a file beside `dir`.
     pub(crate) fn start(mut command: Command, port: u16, dir: &Path) -> Result<Server> {
         fs::create_dir_all(dir)?;
         let (name, path) = (command.get_program().display().to_string(), dir.with_extension("log"));

@@ -88,7 +88,7 @@ pub(crate) enum Command {
     /// List, follow and cancel work that takes a while: restores, backups, scalings, drains
     #[command(subcommand)]
     Operation(Operation),
-    /// Move from a running Redis, Valkey or Redis Cluster to an instance, with a rollback
+    /// Migrate from a running Redis, Valkey or Redis Cluster to an instance; a rollback is possible
     #[command(subcommand)]
     Migrate(migrate::Migrate),
     /// List and change specifications: sizes and limits for instances, under a name
@@ -100,7 +100,7 @@ pub(crate) enum Command {
     /// List zones; move masters to their standby zone, and back
     #[command(subcommand)]
     Zone(zone::ZoneCommand),
-    /// Share an instance between regions that all take writes (active-active)
+    /// Share an instance between regions that all accept writes (active-active)
     #[command(subcommand)]
     Global(global::GlobalCommand),
     /// Change all hosts to a new version while clients are served, or go back

@@ -8,7 +8,7 @@ use clap::{Command, CommandFactory as _};
 use crate::args::Cli;
 use crate::out::Trouble;
 
-/// The most topics that the search for an unknown name suggests.
+/// The maximum number of topics that are suggested for an unknown name.
 const FOUND_MAX: usize = 5;
 
 const GROUPS: &[(&str, &[&str])] = &[
@@ -21,7 +21,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Internal", &["node", "proxy", "transfer"]),
 ];
 
-/// The pages of these folders of `docs`, each with its name.
+/// Embeds the listed pages of `docs`, as pairs of name and text.
 macro_rules! pages {
     ($($folder:literal: $($name:literal)*;)*) => {
         &[$($(($name, include_str!(concat!("../../../../docs/", $folder, "/", $name, ".md"))),)*)*]
@@ -59,7 +59,7 @@ pub(crate) fn command() -> Command {
     plain.help_template(text + "{after-help}")
 }
 
-/// clap adds the command `help` only when it parses.
+/// The summary of the command `help`. clap cannot supply it, because clap adds that command only while parsing.
 const HELP: &str = "Print the help of a command, or a page of the manual";
 
 /// The text of `pollux help NAME`: the help of that command, the page of that name, or both.
@@ -81,7 +81,7 @@ pub(crate) fn text(name: &str) -> Result<String, Trouble> {
     }
 }
 
-/// Names the topics that mention `word` most often.
+/// Lists the topics that mention `word` most often.
 fn search(word: &str) -> String {
     let word = word.to_lowercase();
     let counts =
@@ -94,7 +94,7 @@ fn search(word: &str) -> String {
     }
 }
 
-/// Replaces each link by its text. A link to another topic than `own` also names the command that prints that topic.
+/// Replaces each link by its text. A link to a topic other than `own` also shows the command that prints that topic.
 fn without_links(mut line: &str, own: &str) -> String {
     let mut plain = String::new();
     while let Some((before, after)) = line.split_once("](")

@@ -198,7 +198,7 @@ fn run(command: Command, dir: &Path) -> Result<()> {
     }
 }
 
-/// Runs a command of the operator against the cluster in `dir`. A failed request gets its advice here.
+/// Runs an operator command against the cluster in `dir`, and adds advice to the error of a failed request.
 fn ask(dir: &Path, command: impl Future<Output = Result<()>>) -> Result<()> {
     block_on(command).map_err(|error| operate::with_advice(dir, error))
 }

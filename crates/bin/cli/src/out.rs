@@ -32,7 +32,7 @@ pub(crate) fn say_json(value: &impl Serialize) {
     write_line(io::stdout().lock(), text.expect("the contract's types always have a JSON form"));
 }
 
-/// Writes `value` for a program, or else `text` for a user.
+/// Prints `value` as JSON if `json` is set, and otherwise `text`.
 pub(crate) fn show(json: bool, value: &impl Serialize, text: impl std::fmt::Display) {
     if json { say_json(value) } else { say(text) }
 }

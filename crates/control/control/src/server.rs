@@ -287,7 +287,7 @@ mod tests {
 
     use super::*;
 
-    /// Server `id` of a new group whose members listen on `addresses`.
+    /// Starts server `id` of a new group whose members listen on `addresses`.
     async fn start(dir: &Path, id: u64, addresses: &[SocketAddr]) -> Server {
         let members = (1..).zip(addresses.iter().map(SocketAddr::to_string));
         let options = Options {

@@ -10,7 +10,7 @@
 //!
 //! Invariants
 //! - A forgotten consumer cannot fill the disk. When its lag exceeds [`Retention::consumer_bytes_max`](crate::Retention) or the
-//!   spare room of the disk, it no longer keeps segments, and loses its place when its segment goes.
+//!   spare disk space, it no longer keeps segments, and loses its position when its segment is deleted.
 //! - When records leave the log because the shard's history went another way, consumers are put back to where it did.
 //! - What a consumer has passed is durable with the next manifest, which each closed segment and each checkpoint brings. After a
 //!   crash it may stand a little further back than it did, never further ahead.

@@ -13,14 +13,17 @@
 //! | stream | empty | empty. It says that the stream exists, also without entries |
 //! | stream | 17 zero bytes and the name of a consumer group | empty. It says that the group exists |
 //!
-//! - **Elements.** The latest stamp wins. DEL, a flush and a write of another type are a floor under all elements of the key.
-//!   Expiry and eviction are floors at the newest write that they have seen.
+//! - **Elements.** The write with the latest stamp (its timestamp) wins. DEL, a flush and a write of another type set a
+//!   *floor* for the key: all older elements are removed.
+//!   Expiry and eviction set a floor at the newest write that they have seen.
 //! - **Counters.** A region adds its increments to a *run*, and sends the total of the run. A SET or a removal names the totals
-//!   that it has seen. A run that began below its horizon and is not named is already part of the replaced value.
+//!   that it has seen. A run that is not named, and began below the horizon of that SET or removal, is already part of the
+//!   replaced value. The *horizon* of a change is the stamp up to which its writer knew that all regions had all writes.
 //! - **HyperLogLogs.** PFADD sends the registers that it raises. The value is the latest write, raised by all later changes.
 //! - **Lists.** A push gives its elements positions by its stamp. A removal names a newer element by that position, and an older
 //!   element by its index at the horizon. So elements at rest need no IDs.
-//! - **Consumer groups.** An entry is *open* or *done* for each group, by the latest of: the entry, an ack, a CREATE or SETID that
+//! - **Consumer groups.** An entry is *open* or *done* for each group. The latest of these decides: the entry, an ack,
+//!   or a CREATE or SETID that
 //!   had seen the entry. Acks name entries, because a position would skip entries that are still on their way.
 
 use std::borrow::Cow;

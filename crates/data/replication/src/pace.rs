@@ -10,8 +10,8 @@
 //! | a slot move or a channel has asked for the replicas | 5 ms | at once |
 //! | nothing has waited | 50 ms | every 40 to 100 ms |
 //!
-//! A burst beyond TCP's window waits at the master. So the loss of its host just then can cost the writes of 2 to 20 ms more,
-//! and of up to 40 ms before Linux 6.15.
+//! A burst beyond TCP's window waits at the master. If the master's host fails at that moment, the writes of another
+//! 2 to 20 ms can be lost, or of up to 40 ms before Linux 6.15.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -7,7 +7,7 @@
 //!   incoming-<n>.tmp                           a [`ReceivedImage`]: the executor makes it a checkpoint, or removes it
 //! ```
 //!
-//! The next `SYNC` names the position and the length of the snapshot, and the count and CRC-32C of the bytes that are here.
+//! The next `SYNC` sends the position and the length of the snapshot, and the count and CRC-32C of the bytes received so far.
 //! The master continues only a file with the same first bytes, because a second checkpoint at the same op is another file.
 //! A snapshot that does not load is named in the next request (`NOT <position>`), and is not sent again.
 //!

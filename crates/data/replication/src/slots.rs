@@ -20,9 +20,10 @@
 //! | heartbeat | everything up to this op was sent. The first heartbeat ends the snapshot |
 //! | waiting | the slots are fenced since op `place`, with `total` keys; 0: no fence. It comes before any record that reaches that op |
 //!
-//! Times are those of the giver, and the taker shifts them so that each key keeps its TTL. `time` is the giver's time, and `lead`
+//! Times come from the giving shard, and the taking shard shifts them so that each key keeps its TTL.
+//! `time` is the giving shard's time, and `lead`
 //! says how far that time is ahead of its host's clock. If the hosts' clocks agree within 100 ms and a round trip, only the leads
-//! count. Otherwise the measured difference counts, so a key expires at most one round trip late, and never early.
+//! count. Otherwise the measured difference is used, so a key expires at most one round trip late, and never early.
 //!
 //! FLUSHALL, FLUSHDB and SWAPDB apply to the moving slots alone. They reach the two shards at different moments, so the taker
 //! reports no progress while one shard is ahead, for 10 s at most.

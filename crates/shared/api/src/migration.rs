@@ -1,4 +1,4 @@
-//! Migrations: an instance takes over the keys of a source, and keeps that server up to date after the cutover.
+//! Migrations: an instance takes over the keys of a source, and keeps the source up to date after the cutover.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CreateInstance, Ending, KeyFilter, NodeAccess, Source, TargetNode};
 
-/// The most addresses of a source.
+/// The maximum number of addresses of a source.
 pub const ADDRESSES_COUNT_MAX: usize = 16;
 /// The longest check before a migration, ms.
 pub const SURVEY_MS_MAX: u64 = 120_000;
@@ -18,7 +18,7 @@ pub const SURVEY_MS_MAX: u64 = 120_000;
 const EXAMPLES_COUNT_MAX: usize = 100;
 /// The longest name of a file or of a master, and the most that a report shows of a key.
 const NAME_BYTES_MAX: usize = 512;
-/// Begins the error for a user or a password that the source does not accept.
+/// The prefix of the error for a user or a password that the source does not accept.
 pub const LOGIN_REFUSED: &str = "the server refuses the login";
 /// These texts begin the notes about failed keys that `skip_unknown_types` would leave out.
 pub const LACKS_TYPE: &str = "Pollux lacks the type";
@@ -316,9 +316,9 @@ pub enum MigrationStage {
 /// The report of the process that copies the keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct MigrationProgress {
-    /// The newest order for which the source's fence is as ordered.
+    /// The newest order whose fence setting is applied at the source. The fence makes the source refuse writes.
     pub fenced_order: u64,
-    /// Where a lifted fence may remain: on a replica of the source, or in a configuration file.
+    /// A warning that a lifted fence may remain on a replica of the source, or in a configuration file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence_warning: Option<String>,
     /// The order whose goal is reached, and the epochs of the instance's masters at that time.

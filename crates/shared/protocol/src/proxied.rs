@@ -1,5 +1,6 @@
 //! Messages that make proxies and shards act as one server. `docs/internals/design/proxy-clients.md` gives the reasons.
 //!
+//! A *note* is a message from a node to a proxy that is not a reply.
 //! A link gets notes only after `POLLUX NOTES`, `JOIN` or `CONFIRM`.
 //!
 //! ```text

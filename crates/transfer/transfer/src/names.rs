@@ -3,7 +3,7 @@
 //! ```text
 //!   <cluster>/<timeline>/instance.json               names, edition, parameters, users, policy, allow-list
 //!   <cluster>/<timeline>/<shard>/
-//!       shard.json                                   when the archive was last in use, and where a short disk has cut it
+//!       shard.json                                   when the archive was last in use, and where low disk space has truncated it
 //!       image/<op>-<epoch>.rdb                       a checkpoint, byte for byte
 //!             <op>-<epoch>.json                      size, SHA-256 and time; written after the checkpoint
 //!       log/<first>-<last>-<epoch>-<from>-<to>.lz4   whole atomic groups, in an LZ4 frame
@@ -15,8 +15,9 @@
 //!
 //! OpIDs have 20 digits, so names sort by op. Times are unix ms.
 //!
-//! Only `instance.json`, `shard.json` and the results of tests change. If a bucket refuses to replace such a file, its new content
-//! goes into `<name>.revisions/<number>`. An encrypted store is the same tree below `encrypted-<ID of the key>/`.
+//! Only `instance.json`, `shard.json` and the results of backup tests change. If a bucket refuses to replace such a file,
+//! the new content goes into `<name>.revisions/<number>`.
+//! An encrypted store is the same tree below `encrypted-<ID of the key>/`.
 
 use std::fmt;
 use std::str::FromStr;

@@ -14,9 +14,9 @@ use net::{CloseReason, Driver, Event, TcpOptions, TlsConnector, TlsOptions, Toke
 pub use template::{Numbers, Template, commands};
 use wire::resp::scan::ReplyScanner;
 
-/// Connections that are opened at once. A server's listen queue has this many places.
+/// The maximum number of connections that are opened at once. A server's listen queue has this length.
 const CONNECTING_MAX: usize = 256;
-/// A server that sends nothing for this long is stuck.
+/// A server that sends nothing for this long counts as stuck.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const REPLY_BYTES_MAX: usize = 1 << 30;
 
@@ -46,7 +46,7 @@ struct Connection {
 }
 
 impl Clients {
-    /// Returns when each connection has had a reply. With a `ca_file`, the connections use TLS.
+    /// Opens `count` connections, and waits for a first reply on each. With a `ca_file`, the connections use TLS.
     pub fn connect(port: u16, count: usize, ca_file: Option<&Path>) -> io::Result<Clients> {
         let connector = ca_file.map(|file| {
             let options = TlsOptions { ca_file: Some(file.to_owned()), ..TlsOptions::default() };
@@ -80,7 +80,7 @@ impl Clients {
         Ok(clients)
     }
 
-    /// Sends requests in batches of `pipeline`, and returns their number. An error reply is an error.
+    /// Sends requests in batches of `pipeline`, and returns the number of requests. Fails on an error reply.
     pub fn run(
         &mut self,
         request: &Template,
@@ -156,7 +156,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Returns whether this input completes the connection's batch.
+    /// Consumes the replies that have arrived on a connection, and returns whether they complete its batch.
     fn take_replies(&mut self, token: Token) -> io::Result<bool> {
         let Connection { scanner, missing_replies, .. } = &mut self.connections[token.index()];
         if *missing_replies == 0 {

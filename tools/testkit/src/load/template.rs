@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `{n}` | the number of the request |
 //! | `{m}` | that number plus half of the range of all numbers |
-//! | `{key}` | a number with 12 digits. With random numbers, each `{key}` of a request has its own |
+//! | `{key}` | a number with 12 digits. With random numbers, each `{key}` of a request gets its own number |
 //! | `{digits}`, `{six}` | 12 or 6 random digits |
 //! | `{client}` | the number of the connection |
 //! | `{value}` | 64 equal bytes |
@@ -18,7 +18,7 @@ use std::io::Write as _;
 
 use crate::random::Random;
 
-/// A request, encoded as far as it never changes.
+/// A request with placeholders. Its constant parts are encoded in advance.
 #[derive(Clone, Debug)]
 pub struct Template {
     pieces: Vec<Piece>,

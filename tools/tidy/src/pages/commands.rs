@@ -1,4 +1,4 @@
-//! The tables of docs/reference/commands.md: how each command behaves, by the way in which a client reaches an instance.
+//! The tables of docs/reference/commands.md: how each command behaves for each way of connecting to an instance.
 
 use catalog::routing::{NO_CLUSTER, Routing, routing};
 use catalog::{COMMANDS, CommandSpec, Find, Group, NO_DEBUGGER};

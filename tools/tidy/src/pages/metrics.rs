@@ -1,4 +1,4 @@
-//! The table of docs/reference/metrics.md, and whether dashboards and alert rules go by names that exist.
+//! Generates the table of docs/reference/metrics.md, and checks that dashboards and alert rules use only existing metrics.
 
 use base::metric::{Kind, METRICS, Metric, Whole};
 use base::prometheus;

@@ -1,4 +1,4 @@
-//! The documents: links lead to a file and a heading, the index names every page, and the manual keeps its budgets of words.
+//! Checks the documents: links lead to existing files and headings, the index lists every page, and word budgets are kept.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 
 use crate::pages::MARK;
 
-/// The most hand-written words below each folder, counted as `wc -w` does. A new paragraph must replace another.
+/// The maximum number of hand-written words in each folder, counted as by `wc -w`. A new paragraph must replace another.
 const BUDGETS: [(&str, usize); 5] = [
     ("docs", 70_000),
     ("docs/start", 1_500),
@@ -15,7 +15,7 @@ const BUDGETS: [(&str, usize); 5] = [
     ("docs/reference", 6_000),
     ("docs/internals", 35_000),
 ];
-/// A longer guide has more than one task.
+/// The maximum length of a guide. A longer guide covers more than one task.
 const GUIDE_WORDS_MAX: usize = 1_200;
 
 const AT_ROOT: [&str; 6] =
@@ -74,7 +74,7 @@ fn anchors(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// Paths of source files in back quotes, from the root of the repository.
+/// Checks that the source files which a page mentions in backticks exist. Paths start at the root of the repository.
 fn check_paths(root: &Path, page: &Page, faults: &mut Vec<String>) {
     for quoted in page.text.split('`').skip(1).step_by(2) {
         let is_path = quoted.starts_with("crates/") || quoted.starts_with("tools/");

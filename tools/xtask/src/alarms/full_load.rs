@@ -4,7 +4,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result};
 
-/// Ends when it is dropped.
+/// A running redis-benchmark, which is killed on drop.
 pub(super) struct FullLoad(Child);
 
 impl FullLoad {

@@ -1,16 +1,16 @@
-//! What the tables of [`super::topics`] are made of: topics, cases, bounds and figures.
+//! The types in which [`super::topics`] describes measurements: topics, cases, bounds and figures (measured values).
 
 use anyhow::Result;
 
 use super::load::Load;
 use super::setup::{Lab, Setup};
 
-/// A section of the report.
+/// A group of related cases. Each topic is one section of the report.
 pub(super) struct Topic {
-    /// The word for the command line.
+    /// The word that selects this topic on the command line.
     pub(super) name: &'static str,
     pub(super) title: &'static str,
-    /// The circumstances that a reader of the figures must know.
+    /// Describes the conditions of the measurement, for readers of the report.
     pub(super) about: &'static str,
     pub(super) cases: fn(Size) -> Vec<Case>,
 }
@@ -38,14 +38,14 @@ impl Size {
     }
 }
 
-/// The same work on several setups. The setups are the columns of a table, and the bounds apply to the last setup.
+/// One measurement, which runs the same work on several setups. Each setup gets a column, and the bounds apply to the last.
 pub(super) struct Case {
     pub(super) name: String,
     pub(super) setups: Vec<Setup>,
     pub(super) work: Work,
     pub(super) rounds: u32,
     pub(super) bounds: Vec<Bound>,
-    /// What this machine or this run lacks. The case is then skipped.
+    /// A requirement that this machine or this run does not meet. If set, the case is skipped.
     pub(super) lacks: Option<&'static str>,
 }
 
@@ -54,14 +54,14 @@ type Procedure = Box<dyn Fn(&Lab, Setup) -> Result<Figures>>;
 pub(super) enum Work {
     /// A load for each setup, and the figures of [`super::load`] to report. The runner starts the setups.
     Loads(Vec<Load>, Vec<&'static str>),
-    /// One round, which starts its setup by itself.
+    /// A function that runs one round. This function starts the setup, not the runner.
     Procedure(Procedure),
 }
 
 pub(super) struct Bound {
     pub(super) figure: &'static str,
     pub(super) limit: Limit,
-    /// A missed goal is reported, and does not fail the run.
+    /// Whether the bound is only a goal. A missed goal is reported, and does not fail the run.
     pub(super) is_goal: bool,
     /// The smallest size at which the bound is checked. With less data, fixed costs dominate.
     pub(super) from: Size,
@@ -71,7 +71,7 @@ pub(super) struct Bound {
 pub(super) enum Limit {
     AtMost(f64),
     AtLeast(f64),
-    /// At most this multiple of the figure of that setup.
+    /// At most this multiple of the same figure in the given setup.
     Times(f64, Setup),
     /// At most this multiple of the best figure of the other setups.
     TimesBest(f64),
@@ -122,7 +122,7 @@ impl Case {
     }
 }
 
-/// Measurements of one setup. A name that occurs several times has a value for each round.
+/// Measurements of one setup. A name occurs once for each round that measured it.
 ///
 /// A name ends with its unit. Less is better, unless that unit ends with `/s`.
 #[derive(Clone, Default, Debug)]

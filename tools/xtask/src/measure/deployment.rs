@@ -1,4 +1,4 @@
-//! Starts the processes of a [`Setup`], and ends them when the deployment is dropped.
+//! Starts the processes of a [`Setup`], and stops them when the deployment is dropped.
 
 use std::fs;
 use std::ops::Range;
@@ -23,13 +23,14 @@ use super::setup::{Lab, Setup, Shape, on_cores, pin};
 use crate::servers::{Server, scratch};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
-/// Replicas, logs and archives have caught up when all processes take less than this share of a core for this long.
+/// Replicas, logs and archives have caught up when all processes together use less than this share of a core
+/// for `QUIET_TIME`.
 const QUIET_SHARE: f64 = 0.5;
 const QUIET_TIME: Duration = Duration::from_millis(200);
 
 pub(super) struct Deployment {
     pub(super) setup: Setup,
-    /// The port for clients. In a cluster of Valkey, that of the first master.
+    /// The port for clients. In a Valkey cluster, the port of the first master.
     pub(super) port: u16,
     /// The TLS port, and the certificate of its CA.
     pub(super) tls: Option<(u16, PathBuf)>,
@@ -43,7 +44,7 @@ pub(super) struct Deployment {
 }
 
 impl Deployment {
-    /// Returns when the setup serves, and its replicas are in sync.
+    /// Starts the setup, and waits until it serves clients and its replicas are in sync.
     pub(super) fn start(lab: &Lab, setup: Setup) -> Result<Deployment> {
         let mut new = Deployment {
             setup,
@@ -71,7 +72,8 @@ impl Deployment {
         Ok(new)
     }
 
-    /// Also waits for the backup that an instance makes and tests after its first write, which would disturb a figure.
+    /// Like `start`, but also waits for the backup that an instance makes and tests after its first write.
+    /// That backup would disturb a measurement.
     pub(super) fn start_undisturbed(lab: &Lab, setup: Setup) -> Result<Deployment> {
         let new = Deployment::start(lab, setup)?;
         if let Some(site) = new.site.as_ref().filter(|_| lab.size != Size::Quick) {
@@ -153,7 +155,7 @@ impl Deployment {
     }
 
     fn start_peer(&self) -> Result<Server> {
-        // Without a limit for its output, a replica that lags needs no full sync.
+        // Disable the output buffer limit, so that a lagging replica needs no full sync.
         let mut args = format!("--client-output-buffer-limit replica 0 0 0 {}", self.setup.args);
         let (bus, is_cluster) =
             (free_address().port(), matches!(self.setup.shape, Shape::Cluster(_)));
@@ -219,7 +221,7 @@ impl Deployment {
         connect(self.port)
     }
 
-    /// Panics unless the setup runs `pollux up`.
+    /// The cluster that `pollux up` has started. Panics if the setup has none.
     pub(super) fn site(&self) -> &Site {
         self.site.as_ref().expect("the setup runs pollux up")
     }
@@ -235,7 +237,7 @@ impl Deployment {
         Ok(masters[0].parse::<std::net::SocketAddr>()?.port())
     }
 
-    /// The master of a setup with one shard.
+    /// The pid of the master, in a setup with one shard.
     pub(super) fn master_pid(&self) -> u32 {
         match &self.site {
             Some(site) => site::pid(site::master(&site.wait_ready())),
@@ -275,7 +277,8 @@ pub(super) fn server(program: &Path, setup: Setup, dir: &Path, args: &str) -> Re
     }
 }
 
-/// The hash `crc16` modulo the sum of all weights is the slot of a key. So a shard's weight is its number of slots.
+/// Starts nutcracker as the proxy for the shards of `site`.
+/// Each shard's weight is its number of slots, so that `crc16` modulo the sum of all weights is the slot of a key.
 fn nutcracker(site: &Site, dir: &Path) -> Result<Server> {
     let (instance, port) = (Instance::ready(site, "default"), free_address().port());
     let mut conf = format!(
@@ -305,7 +308,7 @@ pub(super) fn connect(port: u16) -> Result<Client> {
     Ok(Client::connect_within(&format!("127.0.0.1:{port}"), TIMEOUT)?)
 }
 
-/// Sends a command with one space between its words. An error reply is an error.
+/// Sends a command whose words are separated by single spaces. Fails on an error reply.
 pub(super) fn ask(client: &mut Client, command: &str) -> Result<Response> {
     match client.call(&Vec::from_iter(command.split(' ').map(str::as_bytes)))? {
         Response::Error(error) => bail!("{command}: {error}"),

@@ -14,9 +14,9 @@ use super::deployment::{Deployment, ask, timed};
 use super::meters::{Reading, with_descendants};
 use super::setup::{on_cores, output};
 
-/// CPU time of all processes, with the later work of replicas and of compaction.
+/// CPU time of all processes, including the work that replicas and compaction do after the load.
 pub(super) const CPU: &str = "CPU µs";
-/// The same for rounds that are too short for ticks. Leaves out threads that end.
+/// Like `CPU`, for rounds that are too short to measure in clock ticks. Leaves out threads that exit.
 pub(super) const EXACT_CPU: &str = "µs";
 pub(super) const EXECUTOR_CPU: &str = "executor's CPU µs";
 pub(super) const NODE_CPU: &str = "busiest node's CPU µs";
@@ -28,7 +28,7 @@ pub(super) const SYSTEM_CALLS: &str = "system calls";
 
 const FILL_PIPELINE_MAX: usize = 1000;
 const FILL_BATCH_BYTES: usize = 256 << 10;
-/// Linux limits an argument of a program to 128 KiB.
+/// A longer value goes to redis-benchmark through a file, because Linux limits an argument of a program to 128 KiB.
 const ARGUMENT_BYTES_MAX: usize = 100_000;
 const SYSTEM_CALL_EVENT: &str = "raw_syscalls:sys_enter";
 
@@ -40,17 +40,18 @@ pub(super) struct Load {
     pub(super) keys: u64,
     pub(super) clients: usize,
     pub(super) pipeline: u64,
-    /// A time is that of a setup of average speed. All setups get the same number of requests: otherwise only the
-    /// fastest would write enough to compact its log.
+    /// The length of a round. A time is converted to the number of requests that a setup of average speed serves in it.
+    /// All setups get the same number of requests: otherwise only the fastest would write enough to compact its log.
     pub(super) length: Length,
     pub(super) generator: Generator,
-    /// What the setup holds before the first round.
+    /// The data that is written before the first round.
     pub(super) data: Vec<Data>,
     /// A command that removes what a round leaves.
     pub(super) cleanup: Option<&'static str>,
 }
 
-/// The speed of the clients decides how many requests share a wake. So a bound holds only with its own generator.
+/// The program that sends the load. Its speed decides how many requests the server handles per wakeup,
+/// so a bound is valid only with the generator for which it was set.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Generator {
     Own,
@@ -59,7 +60,7 @@ pub(super) enum Generator {
     RedisBenchmarkCluster,
 }
 
-/// A request that is sent `count` times, with the numbers below `keys` in their order.
+/// A request that is sent `count` times, with sequential numbers from 0 to `keys - 1`.
 #[derive(Clone, PartialEq)]
 pub(super) struct Data {
     pub(super) request: String,
@@ -110,7 +111,7 @@ impl Load {
         Load { pipeline, ..self }
     }
 
-    /// The setup holds the result of this request for each key.
+    /// Fills the setup before the load, by sending `request` once for each key.
     pub(super) fn after(self, request: &str) -> Load {
         Load { data: vec![Data::new(request, self.keys)], ..self }
     }
@@ -119,7 +120,7 @@ impl Load {
     pub(super) fn warm_up(&self, deployment: &Deployment, time: Duration) -> Result<f64> {
         on_cores(deployment.setup.cores.load, || {
             let (mut send, mut requests, mut rates) = (self.connect(deployment)?, 1, Vec::new());
-            // A stall of the machine can spoil one rate.
+            // Measure two rates, because a stall of the machine can spoil one.
             while rates.len() < 2 {
                 let seconds = timed(|| send(requests))?;
                 rates.extend(
@@ -202,7 +203,7 @@ impl Load {
         }
     }
 
-    /// `command` ends with the name of redis-benchmark.
+    /// Sends the load with redis-benchmark, and returns its output. The last word of `command` must be `redis-benchmark`.
     fn redis_benchmark(&self, mut command: Command, port: u16, requests: u64) -> Result<String> {
         let Load { clients, pipeline, keys, .. } = self;
         let options = format!("-q -p {port} -n {requests} -c {clients} -P {pipeline} -r {keys}");
@@ -218,7 +219,7 @@ impl Load {
         output(command.args(words))
     }
 
-    /// Sends the load again, because counting slows the processes down.
+    /// Counts system calls with perf. This needs a separate run of the load, because counting slows the processes down.
     fn system_calls(&self, deployment: &Deployment, requests: u64) -> Result<f64> {
         let pids = Vec::from_iter(with_descendants(&deployment.pids()).iter().map(u32::to_string));
         let (mut perf, port) = (perf(), self.port(deployment)?);

@@ -12,10 +12,10 @@ use crate::servers::{cpu_seconds, resident_bytes};
 pub(super) struct Usage {
     /// CPU seconds in ticks of 10 ms. Includes ended threads and children, such as a rewrite of the AOF.
     pub(super) cpu: f64,
-    /// CPU seconds of the living threads, exact while they sleep.
+    /// CPU seconds of the threads that still exist. The value is exact while these threads sleep.
     pub(super) exact_cpu: f64,
     pub(super) main_thread_cpu: f64,
-    /// Voluntary context switches of the living threads.
+    /// Voluntary context switches of the threads that still exist.
     pub(super) sleeps: f64,
 }
 
@@ -48,7 +48,7 @@ impl Reading {
     }
 }
 
-/// A process or a thread may end at any time, and then counts as zero.
+/// Reads the usage of one process. A process or thread that has exited counts as zero.
 fn usage(pid: u32) -> Usage {
     let seconds = |schedstat: String| number(&schedstat, "") / 1e9;
     let sleeps = |status: String| number(&status, "voluntary_ctxt_switches:");

@@ -27,9 +27,9 @@ use setup::Lab;
 
 use crate::servers::Binary;
 
-/// Measure speed and memory beside Redis and Valkey: fails beyond a bound of SPECIFICATION.md
+/// Compare speed and memory with Redis and Valkey. Fails if a bound of SPECIFICATION.md is violated
 ///
-/// Needs redis-server, redis-benchmark, and micromamba to install Redis 8 and Valkey. Times need an otherwise idle machine.
+/// Needs redis-server, redis-benchmark, and micromamba to install Redis 8 and Valkey. Timings need an otherwise idle machine.
 #[derive(clap::Args)]
 #[command(after_help = topics::help())]
 pub(crate) struct Options {
@@ -114,7 +114,7 @@ mod tests {
         assert!(names(&["nothing-of-that-name"]).is_empty());
     }
 
-    /// Otherwise the command that a promise names would pass without checking anything.
+    /// Each `measure` command in SPECIFICATION.md must select a bound. Otherwise it would pass without checking anything.
     #[test]
     fn each_guard_of_the_specification_checks_a_bound() {
         let text = std::fs::read_to_string(tidy::root().join("SPECIFICATION.md")).unwrap();

@@ -19,7 +19,7 @@ pub(super) struct Outcome {
     pub(super) figures: Result<Vec<Figures>>,
 }
 
-/// A deployment stays for the next case if that case has the same setup.
+/// A running deployment and its data. The next case reuses it if that case has the same setup.
 struct Running {
     deployment: Deployment,
     /// `None` before the first case.
@@ -27,7 +27,7 @@ struct Running {
     compacted_log_bytes: Cell<u64>,
 }
 
-/// A case that fails does not stop the other cases.
+/// Runs the cases of a topic. A case that fails does not stop the other cases.
 pub(super) fn run(lab: &Lab, topic: &Topic, cases: Vec<Case>, rounds: Option<u32>) -> Vec<Outcome> {
     let mut running = Vec::new();
     let run = |mut case: Case| {
@@ -76,7 +76,7 @@ fn measure(lab: &Lab, case: &Case, running: &mut Vec<Running>) -> Result<Vec<Fig
     }
 }
 
-/// `round` gets the index of a setup.
+/// Runs all rounds. In each round, calls `round` with the index of each setup in turn.
 fn in_turns(case: &Case, round: impl Fn(usize) -> Result<Figures>) -> Result<Vec<Figures>> {
     let mut all = vec![Figures::default(); case.setups.len()];
     for _ in 0..case.rounds {
@@ -129,7 +129,7 @@ impl Running {
         Ok(Running { deployment, data: None, compacted_log_bytes: Cell::new(0) })
     }
 
-    /// Replaces the data. The data of other cases would make each compaction longer, and rarer.
+    /// Replaces the deployment's keys with `data`. Keys left by other cases would make compactions longer and rarer.
     fn hold(&mut self, data: &[Data]) -> Result<()> {
         let deployment = &self.deployment;
         if self.data.as_deref() == Some(data) {

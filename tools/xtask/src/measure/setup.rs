@@ -9,7 +9,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use super::case::Size;
 
-/// A column of a table.
+/// A server configuration to measure. Each gets one column in the report.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct Setup {
     pub(super) name: &'static str,
@@ -58,7 +58,7 @@ pub(super) struct Cores {
 
 impl Cores {
     pub(super) const ALL: Cores = Cores::shared(&[]);
-    /// The servers have the first core, and the load has the second.
+    /// The servers run on the first core, and the load generator on the second.
     pub(super) const SPLIT: Cores = Cores { load: &[1], ..Cores::shared(&[0]) };
 
     pub(super) const fn shared(cores: &'static [usize]) -> Cores {
@@ -102,7 +102,7 @@ impl Setup {
     }
 }
 
-/// The programs and the size of a run.
+/// What all cases of a run share: the paths of the programs, and the size.
 pub(super) struct Lab {
     pub(super) size: Size,
     pub(super) older: Option<PathBuf>,
@@ -116,7 +116,7 @@ impl Lab {
         Lab { size, older, root: root.to_owned(), pollux, are_peers_installed: OnceCell::new() }
     }
 
-    /// Installs Redis 8 and Valkey when the first case needs them.
+    /// Returns the path of a program. Installs Redis 8 and Valkey on first use.
     pub(super) fn path(&self, program: Program) -> Result<PathBuf> {
         let name = match program {
             Program::Pollux => return Ok(self.pollux.clone()),

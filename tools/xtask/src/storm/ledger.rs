@@ -59,7 +59,7 @@ pub(super) struct Ledger {
     serials: u64,
     /// Number of acknowledged writes.
     pub(super) acknowledged: u64,
-    /// `Some` while `async` may lose writes: the number of lost writes and removals that were excused.
+    /// The number of lost writes and removals that were excused, that is, tolerated. `Some` only while `async` may lose writes.
     pub(super) excused: Option<u64>,
 }
 
@@ -116,7 +116,8 @@ impl Ledger {
         }
     }
 
-    /// While losses are excused, counts the acknowledged writes and the DEL that a key lacks. They then count as sent without a reply.
+    /// While losses are excused, counts the acknowledged writes and the DEL that a key has lost.
+    /// The ledger then treats these requests as sent but never acknowledged.
     pub(super) fn excuse_loss(&mut self, key: &str, held: &[u64]) {
         let (Some(excused), Some(history)) = (&mut self.excused, self.keys.get_mut(key)) else {
             return;

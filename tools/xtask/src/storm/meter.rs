@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use testkit::client::Response;
 
-/// The sum over all writers since the meter was last taken.
+/// The measurements of all writers since the meter was last reset.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     /// The longest time between two acknowledged writes of one writer. A pause counts when it is over.
@@ -35,7 +35,7 @@ impl Meter {
         self.last_error = Some(text);
     }
 
-    /// Errors and lost connections stay, so that none between two measurements is missed.
+    /// Resets the pause and the latencies. Keeps errors and lost connections, so that none between two measurements is missed.
     pub(super) fn reset_times(&mut self) {
         (self.longest_pause, self.latencies) = Default::default();
     }

@@ -119,7 +119,7 @@ struct Storm {
     hosts: Mutex<Vec<String>>,
     /// The address of the clients, and of the redis-server that is imported.
     clients: String,
-    /// The port of the endpoint, and where the endpoint may be.
+    /// The port of the instance's endpoint. `endpoints` lists the addresses at which the endpoint may be.
     port: u16,
     endpoints: Vec<String>,
     /// The nodes' own addresses for clients, as the operator saw them last.
@@ -164,7 +164,7 @@ impl Storm {
         Storm { port, endpoints, ..Storm::new("", vec![host.clone()], host) }
     }
 
-    /// Waits for the replies to all requests. No writer sends a request while the guard lives.
+    /// Waits for the replies to all requests. No writer sends a request until the returned guard is dropped.
     fn pause_writers(&self) -> RwLockWriteGuard<'_, ()> {
         self.writing.write().unwrap_or_else(PoisonError::into_inner)
     }
@@ -408,7 +408,7 @@ fn afterwards(operator: &mut Operator<'_>, definitions: &Definitions) -> Result<
     operator.check_at_rest()
 }
 
-/// Copies the disks of all hosts, the status and the events to a new directory that stays.
+/// Copies the disks of all hosts, the status and the events to a new directory, which is kept after the run.
 fn keep_hosts(machines: &Machines, why: &str) -> Result<PathBuf> {
     let dir = tempfile::Builder::new().prefix("pollux-faults-").tempdir()?.keep();
     machines.save(&dir);

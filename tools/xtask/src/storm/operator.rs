@@ -81,7 +81,7 @@ pub(super) struct Operator<'s> {
     pub(super) reachable: Vec<usize>,
     /// `None` in a storm of regions.
     pub(super) machines: Option<&'s Mutex<Machines>>,
-    /// Whether a failed step is repeated. In a script the first failure counts.
+    /// Whether a failed step is retried. A script does not retry, and fails at the first failure.
     pub(super) repeats: bool,
     /// The slots of each shard at the last look.
     slots: BTreeMap<String, SlotSet>,

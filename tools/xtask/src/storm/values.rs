@@ -116,7 +116,7 @@ fn is_pair(key: &str) -> bool {
     type_of(key).is_some_and(|kind| kind.name == PAIR.name)
 }
 
-/// The number of keys that hold these contents.
+/// The number of Redis keys in `contents`. A pair counts as two keys.
 pub(super) fn key_count(contents: &Contents) -> u64 {
     (contents.len() + contents.keys().filter(|key| is_pair(key)).count()) as u64
 }

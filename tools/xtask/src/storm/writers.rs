@@ -23,14 +23,14 @@ const KEYS: usize = 64;
 const WRITES_PER_KEY: usize = 30;
 /// Keys that are written once, before the storm, and that every move has to carry.
 const RESTING_KEYS: usize = 2_000;
-/// In a random storm the writers leave the CPU to the hosts, and give up on a silent server early.
+/// The pace in a random storm: the writers leave the CPU to the hosts, and time out early on a silent server.
 const GENTLE: Pace = Pace {
     pause: Duration::from_millis(10),
     reconnect: Duration::from_millis(50),
     reply_time: Duration::from_secs(3),
     pairs_percent: 0,
 };
-/// In a script the writers keep replication busy, and their pauses are measured.
+/// The pace in a script: the writers keep replication busy, and their pauses are measured.
 const FULL_SPEED: Pace = Pace {
     pause: Duration::ZERO,
     reconnect: Duration::from_millis(5),

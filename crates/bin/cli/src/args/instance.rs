@@ -87,7 +87,7 @@ pub(crate) enum Instance {
                             strict: at least two nodes. Without replicas, the master refuses writes."
     )]
     Set(Set),
-    /// Change the number of replicas while clients work; in the cluster edition also of shards and proxies
+    /// Change the number of replicas online; in the cluster edition also the number of shards and proxies
     #[command(after_help = "Examples:\n  pollux instance scale big --shards 5\n  \
                             pollux instance scale big --shards 5 --dry-run\n  \
                             pollux instance scale big --proxies 4 --replicas 2\n\n\
@@ -463,7 +463,7 @@ pub(crate) struct Cutover {
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) at: Query,
-    /// The source gets no writes any more, so it need not refuse them
+    /// No client writes to the source any more, so the source need not refuse writes
     #[arg(long)]
     pub(crate) writers_stopped: bool,
     /// The source is gone for good, and no replica took its place: accept writes with the data that has arrived

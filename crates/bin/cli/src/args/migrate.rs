@@ -48,7 +48,7 @@ pub(crate) enum Migrate {
     /// Move the writes back to the source without losing any. The instance then follows again
     #[command(after_help = "Example:\n  pollux migrate back shop")]
     Back(Switch),
-    /// End the migration, and with it the rollback
+    /// End the migration. A rollback is then no longer possible
     #[command(
         after_help = "Examples:\n  pollux migrate finish shop\n  pollux migrate finish shop --without-cutover"
     )]
@@ -123,7 +123,7 @@ pub(crate) struct Start {
     /// Replace or remove the selected keys that the instance has already
     #[arg(long, conflicts_with = "port")]
     pub(crate) replace: bool,
-    /// Do not take over the users and settings of the source
+    /// Do not copy the users and settings of the source
     #[arg(long)]
     pub(crate) no_settings: bool,
     /// Create the instance, with this port for its endpoint
@@ -171,7 +171,7 @@ pub(crate) struct Cutover {
     /// You have stopped the writers, so the source need not refuse writes
     #[arg(long)]
     pub(crate) writers_stopped: bool,
-    /// With a filter: let the source refuse the writes to its other keys, too
+    /// With a filter: let the source also refuse writes to keys outside the filter
     #[arg(long, conflicts_with = "writers_stopped")]
     pub(crate) stop_all_writers: bool,
     /// End the migration at once: no key of the source is changed, and there is no rollback

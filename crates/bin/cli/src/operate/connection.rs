@@ -83,7 +83,7 @@ fn report_wait(why: &ClientError, wait: Duration) {
 
 /// Adds advice to the error of a request to the cluster in `dir`. Other errors stay as they are.
 pub(crate) fn with_advice(dir: &Path, error: anyhow::Error) -> anyhow::Error {
-    // `downcast` would also look below a context, and drop that context.
+    // Check only the outermost error: `downcast` would also match an error wrapped in a context, and drop that context.
     if !error.chain().next().is_some_and(|outermost| outermost.is::<ClientError>()) {
         return error;
     }

@@ -78,7 +78,7 @@ async fn or_ctrl_c<T>(id: Option<u64>, wait: impl Future<Output = Result<T>>) ->
     }
 }
 
-/// Repeats `look` until `is_done` holds for its answer, or `patience` is over. Returns the last answer.
+/// Calls `look` until `is_done` accepts its answer, or the timeout `patience` expires. Returns the last answer.
 pub(super) async fn poll<T>(
     patience: Duration,
     mut look: impl AsyncFnMut() -> Result<T>,

@@ -11,7 +11,8 @@ use openraft::async_runtime::WatchReceiver as _;
 use super::{Consensus, ELECTION_MAX_MS, ServerId};
 
 impl Consensus {
-    /// Returns when another server leads, or when an ordinary election is due. Does nothing on a follower.
+    /// Hands the leadership over, and returns when another server leads or an ordinary election is due.
+    /// Does nothing on a follower.
     pub(crate) async fn hand_over(&self) {
         let Some(successor) = self.successor() else { return };
         tracing::info!(successor, "handing the leadership over");
@@ -29,7 +30,8 @@ impl Consensus {
         }
     }
 
-    /// The other voter with the longest log, and among equals with the latest answer. Only a leader has these metrics.
+    /// Chooses the other voter with the longest log; in a tie, the one that answered last.
+    /// Only a leader has the replication metrics for this choice.
     fn successor(&self) -> Option<ServerId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -38,7 +40,7 @@ impl Consensus {
         others.max_by_key(|id| (logs.get(id), answers.get(id)))
     }
 
-    /// From now on this server stands for election only when a leader asks for that.
+    /// Disables the election timer. This server then starts an election only when a leader hands over to it.
     #[cfg(test)]
     pub(crate) fn stop_election_timer(&self) {
         self.raft.runtime_config().elect(false);

@@ -30,7 +30,7 @@ const PROBLEM_MS_MAX: u64 = 60_000;
 const FAILED_COUNT_MAX: u64 = 100;
 /// The longest wait for a side to confirm that it takes writes.
 const OPEN_MAX: Duration = Duration::from_secs(15);
-/// The longest look at the source within a request, for which a client waits 10 s.
+/// The timeout for checking the source during a REST request. The client waits 10 s for the whole request.
 pub(crate) const LOOK_MAX: Duration = Duration::from_secs(5);
 const UNCONFIRMED: &str = "the source may still refuse writes with NOREPLICAS. If so, send its masters and replicas \
     CONFIG SET min-replicas-to-write 0, and CONFIG REWRITE if their redis.conf has that setting";
@@ -63,7 +63,8 @@ pub(crate) async fn survey(
     })
 }
 
-/// Looks at the clients and the rights at the source. A server that cannot be asked gives a warning, and holds nothing up.
+/// Checks the clients and the ACL rights at the source, and returns the warnings of `rule`.
+/// A check that fails only gives a warning, and blocks nothing.
 pub(crate) async fn consequences(
     controller: &Controller,
     migration: &Migration,
@@ -273,7 +274,7 @@ fn why_closed(
     (!is_open).then_some("not every master of the instance takes writes yet: see `pollux status`")
 }
 
-/// The source was fenced once, and the process has not confirmed the newest order.
+/// Whether the source may still refuse writes: it was fenced, and the migration process has not confirmed the newest order.
 fn may_be_fenced(state: &State, observed: &Observed, name: &str, now: Tick) -> bool {
     let confirmed =
         view::progress(state, observed, name, now).map(|progress| progress.fenced_order);

@@ -134,7 +134,7 @@ async fn start(
     Ok(Json(plan))
 }
 
-/// A worker looks at both sides, because the hosts are the machines that must reach the source.
+/// Checks the source and the instance. A worker does this, because it is the hosts that must reach the source.
 async fn survey(app: &App, name: &str, request: &StartMigration) -> Result<Survey, ApiError> {
     let controller = &app.controller;
     match &request.create {
@@ -233,7 +233,7 @@ async fn change(
     Ok(Json(()))
 }
 
-/// A login that the source refuses changes nothing. While that server is down, any login is taken.
+/// Changes the login for the source, unless the source refuses the new login. While the source is down, any login is accepted.
 async fn set_login(
     State(app): State<App>,
     Path(name): Path<String>,

@@ -66,7 +66,7 @@ pub fn settings<'a>(
     wanted
 }
 
-/// The warnings about all that the source has, and the instance lacks after [`settings`].
+/// Returns warnings about everything that the source has and that the instance still lacks after [`settings`].
 pub fn omissions(
     state: &State,
     instance: &Instance,
@@ -100,7 +100,7 @@ pub fn omissions(
     warnings
 }
 
-/// Names the settings, users and disabled commands that the instance does not share with the source.
+/// Lists the settings, users and disabled commands that the instance does not share with the source.
 fn safeguards(
     instance: &Instance,
     values: &Values,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct Migration {
     pub server: OldServer,
     pub options: CopyOptions,
-    /// The source sent no keyspace events before the migration.
+    /// The migration enables keyspace events at the source, which sent none before.
     pub enables_events: bool,
     /// The instance takes the writes.
     pub is_cut_over: bool,
@@ -73,7 +73,7 @@ pub enum MigrationChange {
     },
     /// The migration loads a file. After the last `Switch`, the instance replaces the instance with this name.
     Replace(String),
-    /// The source has another user or password.
+    /// Changes the user or password for the source.
     Login(MigrationLogin),
 }
 

@@ -123,7 +123,7 @@ impl State {
         self.check_may_begin(instance, Feature::Migration)
     }
 
-    /// Refuses a change that the migration would carry to the source, or that would leave the source fenced.
+    /// Refuses a change that the migration would replicate to the source, or that would leave the source fenced.
     pub(crate) fn check_not_migrating(&self, name: &str) -> Result<(), Rejected> {
         let Some(Migration { server, is_cut_over, .. }) = self.migrations.get(name) else {
             return Ok(());

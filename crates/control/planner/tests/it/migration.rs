@@ -78,7 +78,7 @@ fn a_switch_needs_the_newest_order_and_the_present_masters() {
     );
 }
 
-/// The cutover may have happened since, and the source's keys would replace newer keys.
+/// The cutover may have happened after that state was saved, and the source's keys would replace newer keys.
 #[test]
 fn an_old_state_of_the_config_servers_copies_nothing() {
     assert!(started().after_loss().migrations.is_empty());

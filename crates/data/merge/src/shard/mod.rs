@@ -17,7 +17,7 @@
 //! | in housekeeping, also on replicas | `collect` |
 //! | a batch arrives; a replica reads a note | `receive`, as one atomic group; `replay` |
 //! | a checkpoint or a full sync | `save_in_parts`, and `restore` after the data |
-//! | a slot move | the giver `export`, `fence` and `release`; the taker `load` and `fence` |
+//! | a slot move | on the giving shard `export`, `fence` and `release`; on the taking shard `load` and `fence` |
 //!
 //! Effects that only change the form of a value, and those of a slot move, must not reach `write`.
 //! SADD and ZADD write their effect even if it changes nothing here, because it must win against an earlier removal.

@@ -34,7 +34,7 @@ const CLASS_COUNT: usize = 111;
 const BATCH_PLACES_MAX: usize = 32;
 const BATCH_BYTES_MAX: usize = 8192;
 const HEADER_BYTES: usize = size_of::<Header>().next_multiple_of(64);
-/// The link of a free list, at the start of each free place.
+/// The size of the free list's link, which is stored at the start of each free place.
 const LINK_BYTES: usize = size_of::<usize>();
 
 /// Bytes of a place, by class. The smallest place holds the link of a free list.

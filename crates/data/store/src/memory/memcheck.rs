@@ -12,25 +12,25 @@ const FREELIKE_BLOCK: usize = 0x1302;
 const MAKE_MEM_NOACCESS: usize = u32::from_be_bytes([b'M', b'C', 0, 0]) as usize;
 const MAKE_MEM_DEFINED: usize = MAKE_MEM_NOACCESS + 2;
 
-/// A caller now owns these bytes, which are uninitialised.
+/// Marks these bytes as allocated and uninitialised.
 #[inline(always)]
 pub(super) fn allocated(place: NonNull<u8>, bytes: usize) {
     request(MALLOCLIKE_BLOCK, place, bytes);
 }
 
-/// Each later access to the place is an error, and so is a second free.
+/// Marks the place as freed. Valgrind then reports any access to it, and a second free.
 #[inline(always)]
 pub(super) fn freed(place: NonNull<u8>) {
     request(FREELIKE_BLOCK, place, 0);
 }
 
-/// Each access to these bytes is an error.
+/// Makes valgrind report any access to these bytes.
 #[inline(always)]
 pub(super) fn forbid(start: NonNull<u8>, bytes: usize) {
     request(MAKE_MEM_NOACCESS, start, bytes);
 }
 
-/// The allocator itself may read and write these bytes.
+/// Marks these bytes as accessible, so that the allocator itself can read and write them.
 #[inline(always)]
 pub(super) fn permit(start: NonNull<u8>, bytes: usize) {
     request(MAKE_MEM_DEFINED, start, bytes);

@@ -1,7 +1,7 @@
 //! Moves of slots between shards: what nodes are told of them, and what they tell (docs/internals/design/slot-moves.md).
 //!
 //! ```text
-//!   POLLUX MOVES <JSON> [version]      all moves of the shard; a move that is no longer named is over
+//!   POLLUX MOVES <JSON> [version]      all moves of the shard; a move that is no longer listed has ended
 //!     {"id": 7, "slots": "5461-8191", "do": "give", "fenced": false}
 //!     {"id": 7, "slots": "5461-8191", "do": "take", "from": <NodeRoute of the giving master>, "shard": "shard-1"}
 //!     {"id": 7, "slots": "5461-8191", "do": "drop"}
@@ -14,7 +14,7 @@
 //! | drop | `dropping`, `done` | 0 |
 //!
 //! Invariants
-//! - A node ignores a lower version: lifting a fence after the commit would give the slots two masters.
+//! - A node ignores a list of moves with an older version: lifting a fence after the commit would give the slots two masters.
 //! - Routes arrive before moves, so a node refuses to remove slots that its routes give to its own shard.
 
 use base::routes::NodeRoute;

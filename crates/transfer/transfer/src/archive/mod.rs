@@ -243,7 +243,7 @@ impl Archiver {
         self.failures == 0 && (self.order.is_awaited || self.backup.is_some())
     }
 
-    /// The longest pause before the log is archived again. A node must keep its log on disk until then.
+    /// The maximum pause before the log is archived again. A node must keep its log on disk until then.
     pub(crate) fn pause_max(&self) -> Duration {
         // Room may be back as soon as a checkpoint is complete.
         let awaits_room = self.disk.awaits_nodes()

@@ -114,7 +114,7 @@ pub(super) struct Backlog {
     pub(super) is_inexact: bool,
     /// The first keys of unknown types, each with its type.
     pub(super) skipped: BTreeSet<(Key, String)>,
-    /// The parameters that the instance had off when it last got keys of the source.
+    /// The parameters for module types (JSON, Bloom) that were disabled when the instance last received keys from the source.
     pub(super) closed_gates: Option<BTreeSet<String>>,
     /// Every older change is copied.
     pub(super) copied_until: Option<UnixMs>,

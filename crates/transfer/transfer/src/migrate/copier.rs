@@ -67,10 +67,10 @@ pub(super) struct Compared {
 pub(super) struct Copier {
     pub(super) from: Side,
     pub(super) to: Side,
-    /// Only then a large value is built under another name, so that an interruption leaves the former value. The ACL of an
-    /// source may forbid that name.
+    /// Whether the receiving side is the instance. Only then is a large value built under a temporary name, so that an
+    /// interruption leaves the former value. The ACL of a source may forbid that name.
     writes_instance: bool,
-    /// The gates of the instance when it got the keys of the source.
+    /// The module types that the instance accepted when it received the keys of the source.
     pub(super) gates: Gates,
     pub(super) skips_unknown_types: bool,
     /// Each written key is read and compared.

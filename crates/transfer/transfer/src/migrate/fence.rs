@@ -1,4 +1,4 @@
-//! Stops and admits the writers of the source, and disconnects former processes of the migration.
+//! Makes the source refuse writes (the *fence*) or accept them again, and disconnects former processes of the migration.
 //!
 //! A former process may have been frozen in the middle of its work. Each process connects first and confirms its order
 //! afterwards. So a former process is either disconnected here, or fails to confirm.
@@ -228,7 +228,7 @@ impl ListedClient<'_> {
         fields.find_map(|it| it.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
     }
 
-    /// A blocked writer, such as BLPOP, would pop the elements that the migration copies back to the source.
+    /// Whether the client is blocked in a write, such as BLPOP. It would pop the elements that are copied back to the source.
     /// An unknown command counts as a write.
     fn is_blocked_writer(&self) -> bool {
         let command = catalog::find_full(self.field("cmd").as_bytes());

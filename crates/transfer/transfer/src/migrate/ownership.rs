@@ -60,7 +60,7 @@ impl Acquaintance {
         *self = Acquaintance::default();
     }
 
-    /// Accepts the writes that a master of the source has taken so far.
+    /// Accepts the writes that other clients have made on a master of the source so far.
     pub(super) fn accept_writes(&mut self, master: &mut Master) -> Result<(), String> {
         self.writes.remove(master.info.field("run_id").unwrap_or_default());
         self.has_new_writes(master, false).map(drop)

@@ -236,14 +236,14 @@ impl<'s, 'o> Session<'s, 'o> {
         Ok(self.mark_turn()?)
     }
 
-    /// The counts of each master of the source. The source of an import may be a replica of that master.
+    /// Reads the write counts of each master of the source. If an import copies from a replica, its master is read.
     fn write_counts(&mut self) -> Result<Vec<WriteCounts>, String> {
         let masters =
             self.writer.as_mut().map_or(&mut self.copier.from.masters[..], std::slice::from_mut);
         masters.iter_mut().map(WriteCounts::read).collect()
     }
 
-    /// Whether the selected keys are proven to be as they were when the source had the counts `former`.
+    /// Whether the selected keys are proven to be unchanged since the source had the write counts `former`.
     fn was_silent(&mut self, former: &[WriteCounts]) -> Result<bool, Halt> {
         let counts = self.write_counts()?;
         let writes =

@@ -1,11 +1,11 @@
-//! Measures latency with batches that are due at even times, whether the server keeps up or not.
+//! Measures latency with batches that are due at fixed intervals, whether the server keeps up or not.
 //!
 //! ```text
 //!   connection 1   due--------due--------due          a batch is sent when it is due, or when the previous batch is answered
 //!   connection 2      due--------due--------due       latency = answered - due
 //! ```
 //!
-//! So a server that stops is charged for all batches that were due meanwhile.
+//! So a stall of the server adds to the latency of all batches that were due during the stall.
 
 mod standstill;
 
@@ -21,7 +21,7 @@ use super::deployment::connect;
 
 const CONNECTIONS: u32 = 8;
 const BATCH_COMMANDS: u32 = 16;
-/// The clients come before all other processes, so that their own wait for a core does not count for the server.
+/// The clients have priority over all other processes, so that their own wait for a core does not count as server latency.
 const NICENESS: i32 = -10;
 
 /// A load at a steady rate.
@@ -37,18 +37,18 @@ pub(super) struct PacedLoad {
 pub(super) struct Latencies {
     pub(super) seconds: f64,
     pub(super) all: Vec<f64>,
-    /// Without the time in which the client overslept or the machine stood still.
+    /// The same latencies, minus the time in which the client woke late or the whole machine stalled.
     pub(super) of_server: Vec<f64>,
 }
 
 struct Batch {
     due: Instant,
-    /// When the client last woke. A time after `due` means that the client overslept.
+    /// When the client last woke. A time after `due` means that the client woke late.
     awake: Instant,
     answered: Instant,
 }
 
-/// Tells the threads of a load to end, also after a panic.
+/// Tells the threads of a load to exit when it is dropped, even after a panic.
 struct EndOnDrop<'a>(&'a AtomicBool);
 
 impl Drop for EndOnDrop<'_> {
@@ -130,7 +130,7 @@ impl Latencies {
     }
 }
 
-/// The value that this percentage of all values does not exceed. No number if there are no values.
+/// The value that this percentage of all values does not exceed. NaN if there are no values.
 pub(super) fn percentile(values: &[f64], percent: usize) -> f64 {
     let mut values = values.to_vec();
     values.sort_unstable_by(f64::total_cmp);

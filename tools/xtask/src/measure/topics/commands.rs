@@ -89,7 +89,7 @@ fn promised(size: Size) -> impl Iterator<Item = Case> {
     })
 }
 
-/// Each request with its pipeline in a run of normal size. Such a run leaves out the requests with `None`.
+/// Further requests to measure: name, load, and the pipeline depth for a run of normal size. Such a run skips `None`.
 #[rustfmt::skip]
 fn other_requests(size: Size) -> [(&'static str, Load, Option<u64>); 19] {
     let strings = |request: &str| on_strings(size, request);

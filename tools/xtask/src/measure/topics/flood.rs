@@ -5,8 +5,8 @@
 //!   127.0.0.2 to .65  connect --> refused, or dropped           | 20,000 a second
 //! ```
 //!
-//! The instance has the first core. The clients and the flood share the second core. The clients' command costs the
-//! server much and the clients little, so they wait for the server and not for the flood.
+//! The instance has the first core. The clients and the flood share the second core. The clients' command is expensive for the
+//! server and cheap for the clients, so the clients wait for the server and not for the flood.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read as _};
@@ -39,7 +39,7 @@ const KEPT: &str = "throughput that 50 clients keep, %";
 const ATTEMPTS: &str = "refused connections/s";
 const RATE: u64 = 20_000;
 const THREADS: u64 = 2;
-/// The source addresses are 127.0.0.2 and the next ones. One address has only about 28,000 ports.
+/// The number of source addresses, from 127.0.0.2 upwards. One address has only about 28,000 ports.
 const SOURCES: u64 = 64;
 /// File descriptors for everything except the flood.
 const DESCRIPTORS_RESERVED: u64 = 300;
@@ -88,7 +88,7 @@ fn measure(lab: &Lab, setup: Setup) -> Result<Figures> {
             waits.extend(new_waits);
             figures.add(KEPT, 100.0 * flooded / alone);
             figures.add(ATTEMPTS, attempts as f64 / time.as_secs_f64());
-            // The listen queue runs empty.
+            // Let the listen queue drain.
             thread::sleep(time / 2);
         }
         figures.add("p99 of a new client's first reply, ms", percentile(&waits, 99));
@@ -131,7 +131,7 @@ fn serve(clients: &mut Clients, port: u16, time: Duration) -> Result<(f64, Vec<f
     })
 }
 
-/// One thread's share of the flood. Returns the number of its attempts.
+/// Runs one thread's share of the flood, and returns the number of its connection attempts.
 fn flood(port: u16, thread: u64, time: Duration) -> u64 {
     let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let open_max = (descriptors.saturating_sub(DESCRIPTORS_RESERVED).min(RATE) / THREADS).max(1);
@@ -165,7 +165,7 @@ fn flood(port: u16, thread: u64, time: Duration) -> u64 {
     attempts
 }
 
-/// `number` chooses the source address.
+/// Starts a non-blocking connect. `number` chooses the source address.
 fn begin_to_connect(port: u16, number: u64) -> io::Result<Socket> {
     let source = Ipv4Addr::new(127, 0, 0, 2 + (number % SOURCES) as u8);
     let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;

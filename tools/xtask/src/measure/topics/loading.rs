@@ -36,7 +36,7 @@ fn cases(size: Size) -> Vec<Case> {
     ]
 }
 
-/// The servers may use all cores.
+/// Measures how long a server takes to load the RDB `file`. The server may use all cores.
 fn load(lab: &Lab, setup: Setup, keys: u64, file: &[u8]) -> Result<Figures> {
     let scratch = scratch()?;
     let (program, dir) = (lab.path(setup.program)?, scratch.path().join("server"));

@@ -13,7 +13,7 @@ mod stalls;
 
 use super::case::Topic;
 
-/// In the order of the page.
+/// All topics, in the order in which the report shows them.
 pub(super) static ALL: [Topic; 15] = [
     commands::COMMANDS,
     commands::SWEEP,

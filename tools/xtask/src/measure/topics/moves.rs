@@ -52,7 +52,7 @@ fn cases(size: Size) -> Vec<Case> {
     ]
 }
 
-/// The hash tag `b` has slot 3,300, which stays in the first shard.
+/// Measures a scaling from two shards to three. The hash tag `b` has slot 3,300, which stays in the first shard.
 fn scale(lab: &Lab, setup: Setup, strings: u64, fields: u64) -> Result<Figures> {
     let mut cluster = Deployment::start_undisturbed(lab, setup)?;
     if setup.is_pollux() {
@@ -76,7 +76,7 @@ fn scale(lab: &Lab, setup: Setup, strings: u64, fields: u64) -> Result<Figures> 
     })
 }
 
-/// Valkey has no proxy, so each key goes to its own master.
+/// Fills a Valkey cluster. Valkey has no proxy, so each key is sent directly to its master.
 fn fill_masters(cluster: &Deployment, strings: u64) -> Result<()> {
     for (shard, master) in (0..2).zip(&cluster.masters) {
         let is_here = |key: &String| slots_of(shard, 2).contains(&Slot::of(key.as_bytes()).index());
@@ -115,7 +115,7 @@ fn keep_together(lab: &Lab, setup: Setup) -> Result<Figures> {
     let (cluster, mut figures) = (Deployment::start(lab, setup)?, Figures::default());
     Data::new("SET bull:{n} {value}", lab.size.scale(100_000)).fill(cluster.port)?;
     Data::new("SET user:{n} {value}", lab.size.scale(900_000)).fill(cluster.port)?;
-    // A space would end the word of the script.
+    // Requests are split at spaces, so the script gets tabs in their place.
     let (job, jobs) =
         (format!("EVAL {} 2 bull:id bull:wait", JOB.replace(' ', "\t")), lab.size.scale(5000));
     let load = Load::new(&job, 1, Length::Requests(jobs)).clients(1);
@@ -131,7 +131,8 @@ fn keep_together(lab: &Lab, setup: Setup) -> Result<Figures> {
     Ok(figures)
 }
 
-/// Returns the seconds of the change, and the longest pause of a writer. Fails if a write is refused or lost.
+/// Sets `keep-together` to `groups`. Returns the seconds that the change took, and the longest pause of a writer.
+/// Fails if a write is refused or lost.
 fn set_groups(instance: &Instance<'_>, name: &str, groups: &str) -> Result<(f64, Duration)> {
     let counters = instance.keys(&format!("bull:{name}")).into_iter().map(|key| (key, Work::Count));
     let endpoints = std::slice::from_ref(&instance.endpoint);

@@ -1,4 +1,4 @@
-//! Global instances at size, on loopback: joins under load, costs, and regions that are away.
+//! Measures global instances with large data, on loopback: joins under load, costs, and outages of regions.
 //!
 //! A case fails if a write is refused or lost, or if the regions end with different data.
 
@@ -76,7 +76,7 @@ fn start<const N: usize>(
     all.try_into().ok().context("each name has a region")
 }
 
-/// Returns the token with which other regions join.
+/// Creates a global instance, and returns the token with which other regions join.
 fn create(site: &Site) -> String {
     site.run_line("global create default --instance default");
     site.run_line("global token default").trim().to_owned()
@@ -100,7 +100,7 @@ fn wait(site: &Site, what: &str, mut is_so: impl FnMut(&Value) -> bool) -> Resul
         .with_context(|| site.run_line("global status default"))
 }
 
-/// Waits until each region has all writes so far, and has forgotten their stamps.
+/// Waits until each region has all writes so far, and has dropped their stamps (the metadata that resolves conflicts).
 fn settle(sites: &[&Site]) -> Result<()> {
     let is_at_rest = |status: &Value| {
         let own = list(&status["regions"]).iter().find(|it| it["name"] == status["region"]);
@@ -166,7 +166,7 @@ fn absence([a, mut b]: [Deployment; 2], log_bytes: u64) -> Result<Figures> {
     Ok([("seconds to catch up", seconds)].into())
 }
 
-/// A region is shut out because its stamps exceed the other region's memory, and returns.
+/// Measures the return of a region that was shut out, because the stamps kept for it exceeded the other region's memory.
 fn shut_out(regions: &[Deployment; 2]) -> Result<Figures> {
     let sites @ [a, b] = regions.each_ref().map(Deployment::site);
     a.run_line("instance set default maxmemory=128mb");
@@ -188,7 +188,7 @@ fn shut_out(regions: &[Deployment; 2]) -> Result<Figures> {
     })?;
     ensure!(members(a) != before, "the region has kept its timeline");
     verify(&sites)?;
-    // The DEL of the region that was shut out is set aside.
+    // The DEL of the region that was shut out is set aside, that is, not applied.
     let text = |text: &str| Response::Bulk(text.into());
     let expected = Response::Array(vec![Response::Null, text("1"), text("111"), text("1")]);
     for site in sites {
@@ -243,13 +243,13 @@ fn costs(regions: &[Deployment; 3], dataset: Dataset, size: Size) -> Result<Figu
     Ok(figures)
 }
 
-/// Leaves out the newest 16 MiB of the log, whose buffers vary by as much with the sizes of batches.
+/// `used_memory` without the buffers for the newest 16 MiB of the log. They vary by up to that much with the batch sizes.
 fn used_memory(site: &Site) -> Result<f64> {
     let field = |name| site.client().info_field::<f64>("memory", name);
     Ok(field("used_memory")? - field("mem_replication_backlog")?)
 }
 
-/// The child of the agent that runs the channels. Its command line names no directory.
+/// Finds the process that runs the channels among the agent's children, because its command line contains no directory.
 fn sender_pid(site: &Site) -> Result<u32> {
     let is_sender = |pid: &u32| {
         let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();

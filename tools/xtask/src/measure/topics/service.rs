@@ -32,7 +32,7 @@ const SET: &str = "SET key:{key} {64}";
 const IDLE: &str = "% of a core";
 const STANDARD: Setup = POLLUX.shaped(Shape::Standard);
 
-/// A quick run has at most three shards.
+/// The setup as a cluster with `shards` shards, or with three shards in a quick run.
 fn cluster(size: Size, setup: Setup, shards: u16) -> Setup {
     setup.shaped(Shape::Cluster(size.pick(3, shards, shards)))
 }
@@ -79,9 +79,9 @@ fn idle(lab: &Lab, setup: Setup) -> Result<Figures> {
     Ok(figures)
 }
 
-/// The counts depend on the size of the batches, so each case keeps that size steady.
+/// Cases that count sleeps and system calls. The counts depend on the batch size, so each case keeps that size steady.
 ///
-/// A lone node on a core of its own runs a turn for every two to ten requests, by the speed of the client's core.
+/// A lone node on a core of its own runs a turn for every two to ten requests, depending on the speed of the client's core.
 /// So one client shows the cost of a turn, and 50 clients on the node's own core show that requests share a turn.
 /// The bounds for shards leave room for slower machines. With more than two cores, the batches would be smaller.
 #[rustfmt::skip]

@@ -4,7 +4,7 @@
 //!   fill --> full sync without clients --> highest steady load --> [ quiet, BGSAVE, full sync, backup ] at half of that load
 //! ```
 //!
-//! Beyond the highest steady load there is a queue, and percentiles only show how long a phase was.
+//! Above the highest steady load, requests queue up, and percentiles would only show how long a phase lasted.
 
 use std::fs;
 use std::process::Command;
@@ -36,7 +36,7 @@ pub(super) const STALLS: Topic = Topic {
 const SYNC_ALONE: &str = "full sync without clients, seconds";
 const STEADY_P99_MS: f64 = 10.0;
 const INSTANCE: &str = "/v1/instances/default";
-/// A look at the progress takes CPU time from the clients.
+/// The interval between polls of the progress. Each poll takes CPU time from the clients.
 const POLL: Duration = Duration::from_millis(100);
 
 fn cases(size: Size) -> Vec<Case> {
@@ -55,10 +55,10 @@ fn cases(size: Size) -> Vec<Case> {
     if size == Size::Large { vec![strings, hash] } else { vec![strings] }
 }
 
-/// A phase returns when its work is done.
+/// Runs one phase, such as a full sync, and returns when its work is done.
 type Phase = fn(&Deployment) -> Result<()>;
 
-/// The rounds share the data and the search for the highest load, which take most of the time.
+/// Measures all phases for several rounds. The fill and the search for the highest load take most of the time, and run once.
 fn phases(lab: &Lab, setup: Setup, write: &str, read: &str, keys: u64) -> Result<Figures> {
     let (pair, mut figures) = (Deployment::start(lab, setup)?, Figures::default());
     let (rounds, quiet_ms, step_ms) =
@@ -109,7 +109,7 @@ fn pause(ms: u64) -> impl Fn() -> Result<()> {
     }
 }
 
-/// Commands a second, by halving the range below the rate of clients that never pause.
+/// Finds the highest steady rate in commands a second, by bisection between 0 and the rate of clients that never pause.
 fn highest_steady_rate(load: &mut PacedLoad, step_ms: u64) -> Result<f64> {
     let (mut low, mut high) = (0.0, load.during(pause(step_ms))?.rate());
     for _ in 0..6 {
@@ -124,7 +124,7 @@ fn highest_steady_rate(load: &mut PacedLoad, step_ms: u64) -> Result<f64> {
     Ok(low)
 }
 
-/// The most bytes by which the memory of a server grows during `work`.
+/// The peak growth of a server's memory during `work`, in bytes.
 fn memory_growth(pid: u32, work: impl FnOnce() -> Result<()> + Send) -> Result<f64> {
     let before = resident(pid)?;
     scope(|scope| {
@@ -163,7 +163,7 @@ fn full_sync_of_instance(site: &Site) -> Result<()> {
     let old = try_within(TIMEOUT, POLL, "the status", || anyhow::Ok(shard()))?;
     let old = site::replica(&old);
     let id = old["id"].as_str().context("a node has no id")?;
-    // Removing the files takes a core for a second, so that waits until after the phase.
+    // Removing the files takes a core for a second, so they are only renamed now, and removed after the phase.
     fs::rename(site.data().join("nodes").join(id), site.data().join("emptied"))?;
     let mut newest = site::pid(old);
     site.signal(newest, Signal::KILL);
@@ -199,7 +199,8 @@ fn clean_up(pair: &Deployment) -> Result<()> {
     pair.wait_for_saves()
 }
 
-/// The replica and the config server belong on other machines. The agent must stay, or it renews leases too late.
+/// Lowers the priority of the replica and the config server, which would run on other machines in production.
+/// The agent keeps its priority, or it would renew leases too late.
 fn give_priority_to_master(pair: &Deployment) -> Result<()> {
     if !pair.setup.is_pollux() {
         return run_when_idle(pair.replicas[0].child.id());
@@ -211,13 +212,14 @@ fn give_priority_to_master(pair: &Deployment) -> Result<()> {
     run_when_idle(site::pid(site::replica(&site.wait_ready())))
 }
 
-/// A core on which only such a process runs counts as idle when the scheduler looks for a core.
+/// Gives a process the idle scheduling policy. The scheduler treats a core that runs only such processes as idle.
 fn run_when_idle(pid: u32) -> Result<()> {
     run_last(pid)?;
     output(Command::new("chrt").args(["--idle", "--all-tasks", "--pid", "0", &pid.to_string()]))
         .map(drop)
 }
 
+/// Gives a process and its session the lowest priority.
 /// The scheduler shares a core among sessions first (`sched_autogroup`), and each session has its own niceness.
 fn run_last(pid: u32) -> Result<()> {
     output(Command::new("renice").args(["-n", "19", "-p", &pid.to_string()]))?;

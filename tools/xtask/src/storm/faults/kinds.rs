@@ -10,14 +10,14 @@ use testkit::machines::{CLIENTS, Machines, Master, NAMES, ROLES};
 use testkit::random::Random;
 use testkit::site::{self, signal};
 
-/// The instances of the script `faults`: the name, which is also the durability class, and the port.
+/// The name and port of each instance of the script `faults`. The name is also the instance's durability class.
 pub(crate) const CLASSES: [(&str, u16); 3] = [("async", 6401), ("sync", 6402), ("strict", 6403)];
 
 /// A kind of fault.
 pub(crate) struct Fault {
     pub(crate) name: &'static str,
     pub(crate) what: &'static str,
-    /// Breaks something and makes it whole again.
+    /// Injects the fault, and ends it again.
     pub(crate) strike: fn(&mut Scene<'_>) -> Struck,
 }
 
@@ -29,11 +29,11 @@ pub(crate) struct Scene<'a> {
     pub(crate) machines: &'a mut Machines,
     pub(crate) masters: Vec<Master>,
     pub(crate) random: Random,
-    /// No fault lasts longer.
+    /// The maximum duration of a fault.
     pub(crate) longest: Duration,
 }
 
-/// For the random storm and for scripts.
+/// Faults for both the random storm and the scripts.
 pub(super) const COMMON: &[Fault] = &[
     Fault { name: "kill", what: "`kill -9` of the masters of all instances", strike: kill },
     Fault {
@@ -112,7 +112,7 @@ pub(super) const MILD: &[Fault] = &[
     },
 ];
 
-/// Only for scripts: these two faults know the instances of [`CLASSES`].
+/// Only for scripts: this fault and `SEVERAL` need the instances of [`CLASSES`].
 pub(super) const CLOCK: Fault = Fault {
     name: "clock",
     what: "the clock of all masters is set by up to two hours, either way",
@@ -122,7 +122,7 @@ pub(super) const SEVERAL: Fault =
     Fault { name: "several", what: "three to five faults without a pause", strike: several };
 
 impl Scene<'_> {
-    /// The host of some master.
+    /// The host of a random master.
     fn victim(&mut self) -> usize {
         self.random.pick(&self.masters).host
     }
@@ -141,14 +141,14 @@ impl Scene<'_> {
         self.masters.iter().map(|master| master.instance.clone()).collect()
     }
 
-    /// Skips masters that have ended: another process may have their pid by now.
+    /// Signals all masters. Skips those that have exited: another process may have their pid by now.
     fn signal_masters(&self, what: Signal) {
         let is_there =
             |master: &&Master| self.machines.pids_of(master.host, "node").contains(&master.pid);
         self.masters.iter().filter(is_there).for_each(|master| signal(master.pid, what));
     }
 
-    /// Most faults are short; some last longer than any lease or patience.
+    /// Most faults are short; some last longer than any lease or timeout.
     fn duration(&mut self) -> Duration {
         let seconds = match self.random.between(0, 9) {
             0..=3 => self.random.between(1, 4),
@@ -159,7 +159,7 @@ impl Scene<'_> {
             .min(self.longest)
     }
 
-    /// Lets the fault last.
+    /// Sleeps for the random duration of a fault.
     fn last(&mut self) {
         thread::sleep(self.duration());
     }
@@ -255,7 +255,7 @@ fn clock(scene: &mut Scene<'_>) -> Struck {
                 let mut client = Client::connect_within(&endpoint, Duration::from_secs(2))?;
                 client.call(&[b"DEBUG", b"POLLUX-CLOCK", skew_ms.as_bytes()])
             });
-            // Only the master listens.
+            // Only the master accepts connections on this port.
             if told.is_ok_and(|reply| reply == Response::Simple("OK".into())) {
                 struck.insert(instance.to_owned());
             }
@@ -310,7 +310,7 @@ fn any_host(scene: &mut Scene<'_>) -> usize {
     scene.random.between(0, NAMES.len() - 1)
 }
 
-/// A process of any role, with its host and role.
+/// Picks a random process, and returns its host, role and pid.
 fn any_process(scene: &mut Scene<'_>) -> Option<(usize, &'static str, u32)> {
     let (host, role) = (any_host(scene), *scene.random.pick(&ROLES));
     let pids = scene.machines.pids_of(host, role);

@@ -16,9 +16,9 @@ use testkit::random::Random;
 
 use super::{INSTANCE, Storm, instance, locked};
 
-/// Mild faults leave the instance running, so that operations meet them. They are chosen this many times as often as the others.
+/// Mild faults are chosen this many times as often as the others. They leave the instance up, so operations run during them.
 const MILD_WEIGHT: usize = 3;
-/// Longer than a lease, and than a proxy waits for a shard.
+/// The maximum duration of a fault. It exceeds a lease, and the time that a proxy waits for a shard.
 const LONGEST: Duration = Duration::from_secs(15);
 const PAUSE_MS_MAX: usize = 6_000;
 
@@ -30,7 +30,7 @@ pub(super) fn of_scripts() -> impl Iterator<Item = &'static Fault> {
     COMMON.iter().chain([&CLOCK, &SEVERAL])
 }
 
-/// Strikes until the storm is over, and returns the number of faults. Everything is whole again at the end.
+/// Injects faults until the storm is over, and returns their number. No fault is active on return.
 pub(super) fn run(storm: &Storm, machines: &Mutex<Machines>, kinds: &[&Fault], seed: u64) -> u64 {
     let weight = |kind: &Fault| match MILD.iter().any(|mild| mild.name == kind.name) {
         true => MILD_WEIGHT,

@@ -1,7 +1,7 @@
-//! A cache with default settings writes many times its disk. No write is refused, memory stays bounded, and the recovery window
-//! that the status names can be restored.
+//! A cache with default settings writes many times the size of its disk.
+//! No write may be refused, memory must stay bounded, and the recovery window in the status must be restorable.
 //!
-//! The cache evicts keys, so the ledger cannot judge it. The key `last` names the newest page instead.
+//! The cache evicts keys, so the ledger cannot check its data. The check uses the key `last`, which identifies the newest page.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -22,12 +22,12 @@ use crate::servers::resident_bytes;
 const MIB: u64 = 1 << 20;
 const MAXMEMORY: u64 = 100 * MIB;
 const DISK_BYTES: u64 = 2_000_000_000;
-/// 10 MB a second.
+/// One page of this size every `PAGE_EVERY` makes 10 MB a second.
 const PAGE_BYTES: usize = 100_000;
 const PAGE_EVERY: Duration = Duration::from_millis(10);
 /// A node may use 1.3 times `maxmemory`, its idle size, and this much for the replication backlog and the log buffer.
 const LOG_MEMORY_BYTES: u64 = 48 * MIB;
-/// A restore may miss its time by this much, because a snapshot names its time in whole seconds.
+/// A restore may miss its time by this much, because a snapshot records its time in whole seconds.
 const TOLERANCE_MS: u64 = 2_000;
 
 pub(super) fn standard(setup: &Setup<'_>, figures: &mut Figures) -> Result<()> {

@@ -69,7 +69,7 @@ fn shard(host: &Host<'_>) -> Value {
     host.wait_ready()["shards"][0].take()
 }
 
-/// The status must report every lost write.
+/// Sends `signal` to the current master in each round, and checks that the status reports every lost write.
 fn fail_masters(setup: &Setup<'_>, figures: &mut Figures, signal: Signal) -> Result<()> {
     shape(setup).play(setup, |host| {
         let lost = host.count_losses(|host| {

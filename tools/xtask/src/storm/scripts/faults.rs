@@ -4,7 +4,7 @@
 //!   a round:  all ready --> good writes --> the fault and its end --> all ready without help --> good writes --> verdict
 //! ```
 //!
-//! The ledger has one writer for each key, so it cannot judge linearizability. These clients share their keys instead, and
+//! The ledger has one writer for each key, so it cannot judge linearizability. The clients of this script share their keys, and
 //! [`testkit::history`] judges what they saw: `sync` and `strict` are linearizable, `async` loses only the last seconds of a master,
 //! and two masters never answer at once.
 
@@ -24,12 +24,12 @@ use crate::storm::faults::{CLASSES, Fault, Scene, Struck, of_scripts};
 use crate::storm::{choose, keep_hosts};
 
 const CLIENTS_PER_INSTANCE: usize = 4;
-/// Good writes of each instance before the fault, and again after it.
+/// The number of successful writes that each instance needs before the fault, and again after it.
 const GOOD_WRITES: u64 = 60;
 /// After a fault, the cluster must be ready again within this time.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Each fault once. With more rounds or minutes, random faults follow.
+/// Injects each fault once. With more rounds or minutes, random faults follow.
 pub(super) fn play(setup: &Setup<'_>, figures: &mut Figures) -> Result<()> {
     let size = setup.size;
     let faults = choose(of_scripts().collect(), |fault| fault.name, size.only.as_deref())?;
@@ -50,7 +50,7 @@ pub(super) fn play(setup: &Setup<'_>, figures: &mut Figures) -> Result<()> {
     check_at_rest(&machines)
 }
 
-/// Three hosts with an instance of each class.
+/// Starts three hosts with an instance of each durability class.
 pub(super) fn found(bin: &str) -> Result<Machines> {
     let mut machines = Machines::found(bin).map_err(Error::msg)?;
     for (class, port) in CLASSES {
@@ -119,7 +119,7 @@ pub(super) fn round(
     verdict.or_else(|why| fail(machines, &why, &histories))
 }
 
-/// Returns the instances whose masters were hit, and when the fault began.
+/// Injects the fault. Returns the instances whose masters were hit, and when the fault began.
 fn strike(
     machines: &mut Machines,
     fault: &Fault,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-/// The series in the order of their first values. A name ends with its unit.
+/// All series, in the order in which they were first added. A name ends with its unit.
 #[derive(Debug, Default)]
 pub(crate) struct Figures(Vec<(String, Vec<f64>)>);
 

@@ -1,4 +1,4 @@
-//! The frame of the scripts that need only one host, and no network namespaces.
+//! The shared harness of the scripts that need only one host, and no network namespaces.
 //!
 //! ```text
 //!   pollux up --> instance, dataset --> writers at full speed --> the script's steps --> all keys are compared --> clean at rest
@@ -27,7 +27,7 @@ use crate::storm::writers::{Route, Writer};
 use crate::storm::{Ending, INSTANCE, Storm, locked, operations, values};
 
 const POLL: Duration = Duration::from_millis(20);
-/// Acknowledged writes before a measured step, and again after it.
+/// The number of acknowledged writes to wait for before a measured step, and again after it.
 const WRITES: u64 = 2_000;
 
 /// The cluster of a script.
@@ -39,7 +39,7 @@ pub(super) struct Shape<'a> {
     /// The size of a tmpfs for all files; mounting needs root.
     pub(super) disk_bytes: Option<u64>,
     pub(super) dataset: Dataset,
-    /// 0 for a script with its own clients: the ledger then knows nothing about the keys.
+    /// The number of writers. 0 for a script with its own clients: the ledger then knows nothing about the keys.
     pub(super) writers: u64,
 }
 
@@ -78,7 +78,7 @@ impl Shape<'_> {
             }
             steps(host)
         });
-        // The failure of a writer comes first: it has ended the steps.
+        // A writer's failure has priority, because that failure is what stopped the steps.
         let of_writer = locked(&storm.failure).take();
         let outcome =
             of_writer.map_or(outcome, |why| Err(anyhow!(why))).and_then(|()| host.conclude());
@@ -170,7 +170,8 @@ impl Host<'_> {
         Ok(mem::take(&mut locked(&self.storm.meter)))
     }
 
-    /// Runs steps in which masters fail, and returns the number of lost writes. Only `async` may lose any, and only here.
+    /// Runs steps in which masters fail, and returns the number of lost writes.
+    /// Only `async` may lose writes, and only during these steps.
     pub(super) fn count_losses(
         &mut self,
         steps: impl FnOnce(&mut Self) -> Result<()>,
@@ -181,7 +182,7 @@ impl Host<'_> {
         Ok(locked(&self.storm.ledger).excused.take().unwrap_or(0))
     }
 
-    /// Pauses the writers. The instance must have the keys of the ledger and of the dataset, each once, and no other key.
+    /// Pauses the writers, and checks that the instance has exactly the keys of the ledger and of the dataset, each once.
     pub(super) fn compare(&mut self) -> Result<()> {
         let (storm, dataset) = (self.storm, self.shape.dataset);
         let _paused = storm.pause_writers();
@@ -229,7 +230,7 @@ impl Tmpfs {
 
 impl Drop for Tmpfs {
     fn drop(&mut self) {
-        // Lazily, because the cluster still runs. The script already has its result.
+        // Unmount lazily, because the cluster still runs. A failure is ignored, because the script already has its result.
         let _ = Command::new("umount").arg("-l").arg(&self.0).status();
     }
 }

@@ -82,13 +82,13 @@ const SCRIPTS: &[Script] = &[
 // Not a doc comment: clap would show it as the help of the storm. `None` stands for the script's default.
 #[derive(clap::Args, Default)]
 pub(crate) struct Size {
-    /// For how long new operations begin [default: 5, or that of the script]
+    /// Stop starting new operations after this many minutes [default: 5, or that of the script]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) minutes: Option<u64>,
     /// Number of a script's failovers, faults or restores
     #[arg(long, requires = "script", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rounds: Option<u64>,
-    /// Number of keys that the instance gets before a script
+    /// Number of keys to load before a script starts
     #[arg(long, requires = "script")]
     pub(crate) keys: Option<u64>,
     /// With async a failover may lose writes, and the script counts them

@@ -16,10 +16,10 @@ use crate::storm::meter::Meter;
 use crate::storm::{INSTANCE, locked, values};
 
 const KEYS: u64 = 1_000_000;
-/// With the same data, all masters may use 1.5 times their first memory, plus this margin.
+/// With the same data, all masters may use 1.5 times their initial memory, plus this margin.
 const MEMORY_MARGIN_BYTES: u64 = 64 << 20;
 
-/// Clients see no error, and only a change of the edition may cost them their connections.
+/// Scales and changes the edition. Clients must see no error, and only a change of the edition may disconnect them.
 pub(super) fn scaling(setup: &Setup<'_>, figures: &mut Figures) -> Result<()> {
     let keys = setup.size.keys.unwrap_or(KEYS);
     Shape { dataset: Dataset { keys, fields: keys }, ..Shape::CLUSTER }.play(setup, |host| {
@@ -48,7 +48,8 @@ pub(super) fn scaling(setup: &Setup<'_>, figures: &mut Figures) -> Result<()> {
     })
 }
 
-/// 3 shards become 4 and 4 become 3, with one fault each time. The migration ends by itself, and leaves no key and no memory behind.
+/// Scales from 3 shards to 4 and back, with one fault each time.
+/// The migration must complete without intervention, and leave no key and no memory behind.
 pub(super) fn moves(setup: &Setup<'_>, figures: &mut Figures) -> Result<()> {
     let cases = cases(setup.size.only.as_deref().unwrap_or_default(), setup.seed);
     ensure!(!cases.is_empty(), "no case has this word in its name");
@@ -121,7 +122,8 @@ fn wait_for_memory(host: &Host<'_>, bytes_max: u64) -> Result<u64> {
     found.with_context(|| format!("the masters use {bytes} bytes, the bound is {bytes_max}"))
 }
 
-/// Each process at each stage in random order, killed and stopped by turns. Then the same with the other signal.
+/// Lists the cases: each process at each stage in random order, alternately killed and stopped.
+/// The same list then follows with the signals swapped.
 fn cases(only: &str, seed: u64) -> Vec<Case> {
     let mut order =
         Vec::from_iter(Stage::ALL.iter().flat_map(|stage| Part::ALL.map(|part| (*stage, part))));

@@ -1,4 +1,5 @@
-//! From the last release to this version and back, host by host. Each direction is one round of [`super::faults`].
+//! Upgrades from the last release to this version and back, host by host.
+//! Each direction is one round of [`super::faults`].
 
 use std::fs;
 use std::path::{self, Path, PathBuf};
@@ -15,7 +16,7 @@ use crate::storm::faults::{Fault, Scene, Struck};
 const RELEASE: &str = "0.5.0";
 const RELEASE_COMMIT: &str = "7505ebe66312176cbfa92c779fbe6cbfd0bfcc3d";
 
-/// With `--rounds 1` there is no rollback, for a version whose rollback needs a backup.
+/// Upgrades and rolls back. `--rounds 1` skips the rollback: use it for a version whose rollback needs a backup.
 pub(super) fn play(setup: &Setup<'_>, figures: &mut Figures) -> Result<()> {
     let old = match &setup.size.from {
         Some(from) => path::absolute(from)?,

@@ -52,7 +52,7 @@ pub fn promises<'a>(state: &'a State, observed: &Observed, now: Tick) -> BTreeMa
     hosts.into_iter().map(|(host, (_, bytes))| (host, bytes)).collect()
 }
 
-/// A warning for each overbooked host whose promised memory the change raises.
+/// Returns a warning for each host that is overbooked after the change, if the change promises more of its memory.
 pub fn of_change(before: &State, after: &State, observed: &Observed, now: Tick) -> Vec<String> {
     let former = promises(before, observed, now);
     let warning = |(host, bytes): (&str, u64)| {

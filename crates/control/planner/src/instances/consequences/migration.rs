@@ -9,7 +9,7 @@ use super::{Shape, Workload, check, counted};
 /// Hosts that a sentence names.
 const HOSTS_MAX: usize = 5;
 
-/// What the commands that the source runs will meet at an instance of this shape.
+/// Warns about commands in use at the source that would fail or cost much more at an instance of this shape.
 pub fn of_start(survey: &Survey, after: &Shape) -> Vec<String> {
     let masters = survey.cluster_masters;
     let before = Shape { has_proxies: masters > 0, shards: masters.max(1), ..after.clone() };

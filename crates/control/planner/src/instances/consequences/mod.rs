@@ -1,4 +1,5 @@
-//! What a change of an instance stops, or makes much dearer. Pure. See `docs/guides/instances.md`.
+//! What stops working after a change of an instance, or becomes much more expensive.
+//! Pure. See `docs/guides/instances.md`.
 //!
 //! ```text
 //!   Shape before, Shape after --needs--> what to ask the nodes --> Workload

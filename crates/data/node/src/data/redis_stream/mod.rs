@@ -3,8 +3,8 @@
 //! | change | is sent as |
 //! |---|---|
 //! | one effect | the command of `translate`, with absolute times, and without conditions that were met |
-//! | a command with several effects, such as MSET or SUNIONSTORE | the client sent it (`quote`) |
-//! | LMPOP, BZPOPMIN, SPOP, RESTORE, XADD with `~` | Redis rewrites it (`Stream::instead`) |
+//! | a command with several effects, such as MSET or SUNIONSTORE | the client's original command (`quote`) |
+//! | LMPOP, BZPOPMIN, SPOP, RESTORE, XADD with `~` | the command to which Redis rewrites it (`Stream::instead`) |
 //! | a TTL of a field | a one-line script, which ignores the error of a server that lacks HPEXPIREAT |
 //! | GEOSEARCHSTORE | ZADD, because distances differ in their last bits between C libraries |
 //!

@@ -1,4 +1,4 @@
-//! Lag, traffic and the stop of writes while a large stream, list and sorted set keep changing.
+//! Measures lag, traffic and the write pause of a migration while a large stream, list and sorted set keep changing.
 //!
 //! ```text
 //!   writer --> source <--> relay <--> replica, or instance <-- writer, after the cutover
@@ -45,7 +45,7 @@ pub(super) fn measure(lab: &Lab, setup: Setup, elements: u64) -> Result<Figures>
     let (lag, bytes) = writer.watch(&target, &relay, time)?;
     let mut figures = Figures::from([(LAG, lag), (BYTES, bytes)]);
     if !setup.is_pollux() {
-        // A replica's traffic is the base for both directions.
+        // A replica's traffic is the baseline for both directions.
         figures.add(BYTES_BACK, bytes);
         return writer.stop().map(|_| figures);
     }
@@ -76,7 +76,7 @@ fn lock(log: &Mutex<WriteLog>) -> MutexGuard<'_, WriteLog> {
     log.lock().expect("no thread panics with the log")
 }
 
-/// Writes to the side that takes writes: after a refusal, the writer tries the other side.
+/// Writes to the side that accepts writes: after a refusal, the writer tries the other side.
 struct Writer {
     /// The length of each key before the first change.
     elements: u64,

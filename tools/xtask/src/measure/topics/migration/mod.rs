@@ -1,6 +1,6 @@
-//! A migration from Redis, beside REPLICAOF: the first copy of small keys, and large keys that keep changing.
+//! Compares a migration from Redis with REPLICAOF: the first copy of small keys, and large keys that keep changing.
 //!
-//! A case fails if both sides end with different data.
+//! A case fails if the two sides end with different data.
 
 mod busy_keys;
 mod relay;

@@ -17,7 +17,7 @@ const PAIR_CLIENTS: u64 = 2;
 const COMMANDS_PER_SEED: usize = 3_000;
 /// Only the keys of pairs contain this text.
 const PAIR: &str = "{pair:";
-/// Keeps the data small, because it is restored hundreds of times.
+/// The pause between batches. It keeps the data small, because the data is restored hundreds of times.
 const PAUSE: Duration = Duration::from_millis(2);
 const RECONNECT: Duration = Duration::from_millis(20);
 
@@ -62,7 +62,7 @@ fn exchange(mut client: Client, batch: &[Command]) -> io::Result<Client> {
     Ok(client)
 }
 
-/// A line for each key of a pair that differs from the other key.
+/// Returns an error line for each key that differs from the other key of its pair.
 pub(super) fn torn_pairs(found: &BTreeMap<String, KeyContent>) -> Vec<String> {
     let torn = found.iter().filter(|(name, content)| {
         let other = match name.strip_suffix('a') {

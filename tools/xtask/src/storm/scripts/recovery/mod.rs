@@ -1,4 +1,4 @@
-//! Point-in-time recovery: an instance lives through random commands and changes, and then past moments are restored.
+//! Point-in-time recovery: an instance goes through random commands and changes, and then past moments are restored.
 //!
 //! ```text
 //!   clients     ~~~~~|~~~~~|~~~~~|~~~~~|~~~~~|~~~~~     pause each second, while all keys are recorded
@@ -7,7 +7,8 @@
 //!               between two seconds --> --op or --at    each transaction is whole or absent
 //! ```
 //!
-//! The commands use all types and several databases, and empty those at random. So records take the place of the ledger.
+//! The commands use all types and several databases, and flush databases at random. The ledger cannot follow that,
+//! so restores are compared with *records*: the contents of all keys, noted once a second.
 
 mod clients;
 mod records;
@@ -27,9 +28,10 @@ use super::host::{Host, Shape};
 use super::{Figures, Setup};
 use crate::storm::{Ending, INSTANCE, operations};
 
-/// The clients empty databases on purpose, which needs no event. Small logs give the archive many snapshots.
+/// Disables the event for mass removals, because the clients flush databases on purpose.
+/// Also keeps the logs small, so that the archive gets many snapshots.
 const SETTINGS: &str = "--set mass-removal-percent=0 --set auto-aof-rewrite-min-size=1mb";
-/// One moment between two records is restored for this many records.
+/// For every this many records, the script also restores one moment between two records.
 const RECORDS_PER_MOMENT: usize = 4;
 
 type Change = fn(&mut Host<'_>) -> Result<()>;
@@ -54,7 +56,7 @@ fn play(
     let flags = &[shape.flags, &[SETTINGS]].concat();
     // With `sync` a failover loses no write, so the records stay true.
     Shape { flags, durability: Durability::Sync, writers: 0, ..*shape }.play(setup, |host| {
-        // Restored instances inherit the policy, and are gone before a backup of them would be of use.
+        // Restored instances inherit the policy, and are erased too soon to need a backup.
         host.run(&format!("backup policy {INSTANCE} --schedule off"))?;
         let records = live(host, setup, changes)?;
         ensure!(records.len() > 1, "only {} seconds were recorded", records.len());

@@ -109,14 +109,14 @@ fn take_one(storm: &Storm, is_cluster: bool, number: usize) -> Result<Record> {
     Ok(record)
 }
 
-/// Makes each record differ from all others. Fails at a former master.
+/// Writes the record's number to a key, so that each record differs from all others. Fails on a former master.
 fn mark(client: &mut Client, number: usize) -> Result<()> {
     let reply = client.call(&[b"SET", b"second", number.to_string().as_bytes()])?;
     ensure!(matches!(reply, Response::Simple(_)), "{reply:?}");
     Ok(())
 }
 
-/// The number of a consistency point is the time from which on it is restored.
+/// Waits for the next consistency point, and returns its number. That number is the earliest time that restores to it.
 fn next_consistency_point(client: &mut Client, number: usize) -> Result<UnixMs> {
     let newest = |client: &mut Client| -> Result<u64> {
         let reply = client.call(&[b"IINFO", b"0", b"pollux"])?;

@@ -22,7 +22,8 @@ use wire::resp::request::split_line;
 use super::{POLLUX, ok, string, text};
 use crate::server::Server;
 
-const PAGE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/commands.md"));
+const PAGE: &str =
+    include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/commands.md"));
 const EXAMPLES: &str = include_str!("examples.txt");
 
 /// Asked of each key of an example afterwards: one of them has its value.

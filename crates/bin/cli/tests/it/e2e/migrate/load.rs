@@ -60,7 +60,7 @@ impl Drop for Stop<'_> {
 }
 
 impl Load {
-    /// `judge` is of the source's version, and is empty.
+    /// `judge` must be an empty server of the same version as the source.
     pub(super) fn new(judge: RedisServer) -> Load {
         Load {
             judge,
@@ -168,7 +168,7 @@ pub(super) fn words(reply: Response) -> Vec<String> {
     }
 }
 
-/// Leaves out the counters of consumer groups in which even a replica of the source differs from its master.
+/// Reads all keys, without those counters of consumer groups that differ even between the source and its own replica.
 /// Redis 7.0 does not replicate `entries-read`, from which `lag` is computed. A read without a result creates no consumer
 /// in Redis 7.0, and Valkey does not replicate that consumer.
 fn replicated_contents(address: &str) -> BTreeMap<String, KeyContent> {

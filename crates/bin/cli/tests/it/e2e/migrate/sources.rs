@@ -1,4 +1,4 @@
-//! Each kind of source, under load, there and back. `MIGRATION_KILLS` and `MIGRATION_SECONDS` make the runs longer.
+//! Migrates from each kind of source and back, under load. `MIGRATION_KILLS` and `MIGRATION_SECONDS` make the runs longer.
 
 use std::fs;
 use std::time::Instant;
@@ -60,7 +60,7 @@ fn kill_one(site: &Site, turn: u64) {
 /// `meanwhile` runs while the instance follows, and returns the masters of the source.
 fn there_and_back(site: &Site, load: &Load, old: &str, meanwhile: impl FnOnce() -> Vec<String>) {
     let (endpoint, kills) = (site.endpoint(), setting("MIGRATION_KILLS", 3));
-    // A switch would repair a fault of the following, and so hide it.
+    // A switch would repair keys that were copied wrongly, and so hide the fault.
     let switch = |verb: &str| {
         let switched = json(site, &format!("migrate {verb} default"));
         assert_eq!(switched["comparison"]["differing"]["count"], 0, "{switched}");
@@ -149,7 +149,7 @@ fn a_change_of_a_large_key_is_sent_as_a_change_in_both_directions() {
     writes_by_hand_are_kept(&site, &old);
 }
 
-/// After the cutover, a user admits writers to the source.
+/// After the cutover, a user lifts the source's fence and writes there. These writes must be saved to a file.
 fn writes_by_hand_are_kept(site: &Site, old: &str) {
     const FENCE: &str = "CONFIG SET min-replicas-to-write";
     let saved = |comparison: &Value| {
@@ -320,7 +320,7 @@ fn a_new_instance_takes_users_settings_and_functions_over_tls() {
         assert_eq!(text(&endpoint.to_string(), commands), expect, "{commands}");
     }
 
-    // The password of the source changes while that server follows.
+    // The password of the source changes while the source follows the instance.
     send(&old.address(), "AUTH s3cret; CONFIG SET requirepass s3cret2; CLIENT KILL TYPE normal");
     send(&endpoint.to_string(), "AUTH s3cret; SET late 1");
     refused(&site, "migrate back shop", "pollux migrate set shop --from");
