@@ -1,5 +1,5 @@
-//! Links from this node to the other nodes of the instance: they take what is published here, and questions to several nodes at
-//! once. Who gets which message: `docs/internals/design/cluster.md`.
+//! Links from this node to the other nodes of the instance. They carry the messages published on this node, and
+//! requests that go to several nodes at once. `docs/internals/design/cluster.md` describes how messages are routed.
 //!
 //! ```text
 //!   executor --[ Mail ]--> bus thread --link--> node address of each node that is to hear something

@@ -52,7 +52,8 @@ pub(super) struct Case {
 type Procedure = Box<dyn Fn(&Lab, Setup) -> Result<Figures>>;
 
 pub(super) enum Work {
-    /// A load for each setup, and the figures of [`super::load`] to report. The runner starts the setups.
+    /// The loads to run, and the names of the metrics to report (see [`super::load`]).
+    /// There is one load per setup, and the runner starts each setup.
     Loads(Vec<Load>, Vec<&'static str>),
     /// A function that runs one round. This function starts the setup, not the runner.
     Procedure(Procedure),

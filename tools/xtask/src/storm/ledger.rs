@@ -116,8 +116,8 @@ impl Ledger {
         }
     }
 
-    /// While losses are excused, counts the acknowledged writes and the DEL that a key has lost.
-    /// The ledger then treats these requests as sent but never acknowledged.
+    /// Counts the acknowledged requests on `key` (writes and DEL) that were lost, and marks them as unacknowledged.
+    /// `held` lists the writes that the key still contains. Does nothing unless losses are currently excused.
     pub(super) fn excuse_loss(&mut self, key: &str, held: &[u64]) {
         let (Some(excused), Some(history)) = (&mut self.excused, self.keys.get_mut(key)) else {
             return;

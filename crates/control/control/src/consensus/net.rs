@@ -1,5 +1,6 @@
-//! Raft's messages between config servers: `POST /v1/raft/{append,vote,pre-vote,snapshot,transfer-leader}`, postcard in and out,
-//! with the cluster's id and secret in the headers, and sender, receiver and their group (identity.rs).
+//! Raft's messages between config servers: `POST /v1/raft/{append,vote,pre-vote,snapshot,transfer-leader}`.
+//! Requests and responses are encoded with postcard. The headers carry the cluster's id and secret, the sender, the
+//! receiver, and their Raft group (see identity.rs).
 //!
 //! A message may take the time that Raft allows, plus the time that its bytes need on a very slow line. Heartbeats travel on another
 //! connection meanwhile. When the receiver stops answering them, a long message is given up early.

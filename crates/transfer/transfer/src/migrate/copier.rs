@@ -67,8 +67,8 @@ pub(super) struct Compared {
 pub(super) struct Copier {
     pub(super) from: Side,
     pub(super) to: Side,
-    /// Whether the receiving side is the instance. Only then is a large value built under a temporary name, so that an
-    /// interruption leaves the former value. The ACL of a source may forbid that name.
+    /// Whether `to` is the instance. There, a large value is built under a temporary key, so that an interrupted copy
+    /// leaves the old value intact. The source gets no temporary key, because its ACL may forbid the name.
     writes_instance: bool,
     /// The module types that the instance accepted when it received the keys of the source.
     pub(super) gates: Gates,
@@ -339,7 +339,8 @@ fn note_skipped(backlog: &mut Backlog, key: &Key, kind: &str) {
 fn difference(original: Option<&Item>, copy: &Found, rigor: Rigor) -> Option<Difference> {
     match copy {
         Found::Value(copy) => Difference::of(original, copy.as_ref(), unix_ms(), rigor),
-        // The source keeps the keys that the instance could not take.
+        // A key that the instance could not store exists only on the source. So a copy that cannot be compared
+        // counts as a difference only if there is an original.
         Found::UnknownType(_) | Found::Unfit(_) | Found::Refused(_) | Found::Torn => {
             original.map(|_| Difference::Type)
         }

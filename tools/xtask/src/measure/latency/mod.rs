@@ -79,7 +79,7 @@ impl PacedLoad {
 
     fn client(&self, number: u32, is_over: &AtomicBool) -> Result<Vec<Batch>> {
         rustix::process::setpriority_process(None, NICENESS)?;
-        // Only newer kernels have short time slices.
+        // Ask the scheduler for short time slices. Ignore a failure: only newer kernels support them.
         let _ = net::hurry();
         let (mut client, numbers) =
             (connect(self.port)?, &mut Numbers::random(self.keys, number.into()));

@@ -117,7 +117,7 @@ fn verify(sites: &[&Site]) -> Result<()> {
     Ok(())
 }
 
-/// An instance with data joins an empty region, and then a nearly empty instance joins both.
+/// Measures two joins: region B, which has the data, joins the empty region A. Then the nearly empty C joins them.
 fn joins(regions: &[Deployment; 3], dataset: Dataset) -> Result<Figures> {
     let sites @ [a, b, c] = regions.each_ref().map(Deployment::site);
     dataset.fill(&mut b.client());
@@ -249,7 +249,8 @@ fn used_memory(site: &Site) -> Result<f64> {
     Ok(field("used_memory")? - field("mem_replication_backlog")?)
 }
 
-/// Finds the process that runs the channels among the agent's children, because its command line contains no directory.
+/// Returns the pid of the site's `transfer --channels` process.
+/// Its command line does not name the site's directory, so this searches the agent's descendants.
 fn sender_pid(site: &Site) -> Result<u32> {
     let is_sender = |pid: &u32| {
         let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();

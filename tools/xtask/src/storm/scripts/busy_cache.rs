@@ -25,7 +25,8 @@ const DISK_BYTES: u64 = 2_000_000_000;
 /// One page of this size every `PAGE_EVERY` makes 10 MB a second.
 const PAGE_BYTES: usize = 100_000;
 const PAGE_EVERY: Duration = Duration::from_millis(10);
-/// A node may use 1.3 times `maxmemory`, its idle size, and this much for the replication backlog and the log buffer.
+/// The allowance for the replication backlog and the log buffer.
+/// A node's memory bound is 1.3 * `maxmemory` + its idle size + this allowance.
 const LOG_MEMORY_BYTES: u64 = 48 * MIB;
 /// A restore may miss its time by this much, because a snapshot records its time in whole seconds.
 const TOLERANCE_MS: u64 = 2_000;

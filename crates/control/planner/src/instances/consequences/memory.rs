@@ -52,7 +52,7 @@ pub fn promises<'a>(state: &'a State, observed: &Observed, now: Tick) -> BTreeMa
     hosts.into_iter().map(|(host, (_, bytes))| (host, bytes)).collect()
 }
 
-/// Returns a warning for each host that is overbooked after the change, if the change promises more of its memory.
+/// Returns a warning for each host where the change increases the promised memory and leaves the host overbooked.
 pub fn of_change(before: &State, after: &State, observed: &Observed, now: Tick) -> Vec<String> {
     let former = promises(before, observed, now);
     let warning = |(host, bytes): (&str, u64)| {

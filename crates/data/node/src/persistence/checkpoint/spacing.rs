@@ -13,16 +13,17 @@
 
 use base::Awake;
 
-/// Checkpoints take one part in so many of the time, as long as the slack allows it.
+/// Checkpoints run for at most 1/N of the time, unless the slack is used up.
 const PARTS_OF_TIME: u32 = 10;
-/// The log may be longer than wanted by so much (bytes). Loading that takes some seconds (docs/reference/performance.md).
+/// The maximum slack: how far the log may exceed its wanted length (bytes).
+/// Loading this much log takes a few seconds (docs/reference/performance.md).
 const SLACK_BYTES_MAX: u64 = 512 << 20;
-/// ... and by so many times the wanted length: who wants a short log gets one.
+/// The slack is at most N times the wanted length, so a small setting still gives a short log.
 const SLACK_PER_WANTED: u64 = 7;
-/// ... and by this part of what old segments may take. As the log after the two newest checkpoints is kept, both slacks
-/// together fit into it.
+/// The slack is at most 1/N of the disk space allowed for old segments. The log after the two newest checkpoints is
+/// kept, so two slacks must fit into that space.
 const PART_OF_RETENTION: u64 = 2;
-/// ... and by this part of the free disk: on one that gets full, only checkpoints that free space are made.
+/// The slack is at most 1/N of the free disk space, because a nearly full disk allows only checkpoints that free space.
 const PART_OF_FREE: u64 = 4;
 
 /// What bounds the log after the newest checkpoint (bytes).

@@ -244,7 +244,8 @@ impl Session<'_, '_> {
         };
         let next = self.round.keys.iter().rev().take(BATCH_KEYS);
         let keys: Vec<Key> = next.take_while(|key| key.0 == db).cloned().collect();
-        // The source may have keys of unknown types, which a blind removal would destroy.
+        // After the cutover, keys of unknown types may exist only on the source. Compare first, because a plain copy
+        // would delete them there.
         let has_unknown = self.order().is_cut_over && self.copier.skips_unknown_types;
         let compares = has_unknown || self.late_changes.is_some() || self.backlog.aside.is_some();
         let names = Vec::from_iter(keys.iter().map(|key| key.1.as_slice()));

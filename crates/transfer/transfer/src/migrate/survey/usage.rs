@@ -1,4 +1,5 @@
-//! Finds the clients that still use the source, and the commands that the migration may not send there. Changes nothing.
+//! Finds the clients that still use the source, and checks which of the migration's commands the source refuses.
+//! Changes nothing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
