@@ -23,27 +23,14 @@ pub fn of(phase: &GlobalPhase, region: Option<Region<'_>>) -> Result<Progress<St
             false => ended("this region has left the global instance meanwhile, or was removed"),
         };
     };
-    let global @ Global { name, instance, roster, .. } = region.global;
+    let global @ Global { name, roster, .. } = region.global;
     let silence = || global.peers().find_map(|member| region.silence_of(&member.site));
     Ok(match phase {
         GlobalPhase::Found | GlobalPhase::Join if global.departure == Some(Departure::Leave) => {
             return ended("this region leaves the global instance");
         }
         GlobalPhase::Found | GlobalPhase::Join if global.origin == Origin::Established => {
-            // The shards may have refused writes during the copy.
-            if let Some(why) = waits_for_shard(region) {
-                return Ok(Progress::Waiting(99, why));
-            }
-            let metrics = region.report().metrics;
-            let mut text = format!(
-                "{instance} has joined global instance `{name}` as region {}",
-                global.region()
-            );
-            if metrics.set_aside > 0 {
-                let (count, files) = (metrics.set_aside, metrics.set_aside_files.join(", "));
-                text += &format!("; {count} of its values were replaced, and are kept in {files}");
-            }
-            Progress::Done(text)
+            end_of_join(region)
         }
         GlobalPhase::Found => Progress::Waiting(0, waits_for_shard(region).unwrap_or_default()),
         GlobalPhase::Join => {
@@ -96,6 +83,23 @@ pub fn of(phase: &GlobalPhase, region: Option<Region<'_>>) -> Result<Progress<St
             }
         },
     })
+}
+
+/// The last part of a join: the data is copied, and the shards must follow the new order.
+fn end_of_join(region: Region<'_>) -> Progress<String> {
+    // The shards may have refused writes during the copy.
+    if let Some(why) = waits_for_shard(region) {
+        return Progress::Waiting(99, why);
+    }
+    let global @ Global { name, instance, .. } = region.global;
+    let metrics = region.report().metrics;
+    let mut text =
+        format!("{instance} has joined global instance `{name}` as region {}", global.region());
+    if metrics.set_aside > 0 {
+        let (count, files) = (metrics.set_aside, metrics.set_aside_files.join(", "));
+        text += &format!("; {count} of its values were replaced, and are kept in {files}");
+    }
+    Progress::Done(text)
 }
 
 fn waits_for_shard(region: Region<'_>) -> Option<String> {
