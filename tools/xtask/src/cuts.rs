@@ -35,7 +35,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     processes(options.bin.path(root)?, options.seed, Duration::try_from_secs_f64(minutes * 60.0)?)
 }
 
-/// The simulation is a test of the kernel: it needs what nobody else may see.
+/// The simulation is a test of the crate `node`, because it needs private parts of that crate.
 fn simulations(root: &Path, seed: u64, seeds: u64) -> Result<()> {
     let done = Command::new("cargo")
         .current_dir(root)

@@ -1,7 +1,7 @@
 //! Evaluates the alarm rules while this config server leads, and has the crate `alarms` deliver the result.
 //!
 //! ```text
-//!   once a second:  Facts --Watch (cluster, pure)--> AlarmChange --Raft--> AlarmState --> alarms: webhooks, email
+//!   once a second:  Facts --Watch (planner, pure)--> AlarmChange --Raft--> AlarmState --> alarms: webhooks, email
 //! ```
 
 use std::sync::Arc;

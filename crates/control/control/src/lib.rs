@@ -4,11 +4,11 @@
 //!                 users, agents                              other config servers
 //!                      |  REST (rest)                                 |  /v1/raft
 //!                      v                                              v
-//!   reports -> controller --decide (cluster, pure)--> commands -> consensus (Raft, redb) -> State
+//!   reports -> controller --decide (planner, pure)--> commands -> consensus (Raft, redb) -> State
 //!                  ^------------------------------------------------------------------------/
 //! ```
 //!
-//! The decisions are pure functions of the crate `cluster`; this crate gives them a clock, a memory, a log on disk and
+//! The decisions are pure functions of the crate `planner`; this crate gives them a clock, a memory, a log on disk and
 //! a network. The crates `alarms`, `auth`, `browser` and `discovery` run in the same process, and reach the config
 //! server only through the traits that `adapters.rs` implements.
 

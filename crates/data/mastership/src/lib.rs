@@ -7,7 +7,7 @@
 //!   Guard          which nodes replies wait for
 //! ```
 //!
-//! Everything here is pure: time is passed in. The kernel and the simulation of `cluster` run the same code.
+//! Everything here is pure: time is passed in. The node and the simulation of `planner` run the same code.
 
 pub mod guard;
 pub mod lease;

@@ -57,7 +57,7 @@ pub enum Refusal {
         "regions cannot merge the items of a Bloom filter. Use a key that the global instance does not share"
     )]
     Filter,
-    /// Clients never see this: the kernel holds their commands.
+    /// Clients never see this: the node holds their commands.
     #[error("the slot is being moved to another shard")]
     Fenced,
 }

@@ -1,4 +1,4 @@
-//! The clocks that the threads of a link read, passed in by the kernel.
+//! The clocks that the threads of a link read, passed in by the node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

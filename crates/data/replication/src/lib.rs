@@ -11,7 +11,7 @@
 //! The executors send and read short messages themselves, without waiting. Threads do the work that takes long, and keep a link
 //! alive while an executor is busy.
 //!
-//! What follows from a role is decided by the kernel: when a replica connects, what it does with a snapshot, when its
+//! What follows from a role is decided by the node: when a replica connects, what it does with a snapshot, when its
 //! log is cut. Nodes of different shards speak with each other as well: one copies [`slots`] of another, and messages go
 //! to subscribers everywhere by the [`bus`].
 //!

@@ -574,7 +574,7 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("json.*", "a module of Redis"),
     ("memory|malloc-stats", "text about the allocator"),
     ("migrate", "speaks with another server; see `interop`"),
-    ("monitor", "shows the time of day; `monitor.rs` of the kernel's tests"),
+    ("monitor", "shows the time of day; `monitor.rs` of the node's tests"),
     ("msetex", "since 8.4"),
     ("psync", "the connection becomes a link of replication"),
     ("replconf", "the connection becomes a link of replication"),

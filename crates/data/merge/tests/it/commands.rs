@@ -1,4 +1,4 @@
-//! Commands as text, and the calls that the kernel makes for each. A command that would fail does nothing.
+//! Commands as text, and the calls that a node makes for each. A command that would fail does nothing.
 
 use base::UnixMs;
 use json::{Condition, Packed, Path};

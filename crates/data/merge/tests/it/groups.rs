@@ -1,4 +1,4 @@
-//! Consumer groups: their commands as the kernel runs them, and orders of arrival that the examples do not have.
+//! Consumer groups: their commands as a node runs them, and orders of arrival that the examples do not have.
 
 use std::collections::BTreeSet;
 

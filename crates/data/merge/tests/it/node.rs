@@ -1,4 +1,4 @@
-//! A master as the kernel will be one, without clients and disks: a store, a log and a `Shard`.
+//! A master without clients and disks: a store, a log and a `Shard`.
 
 use std::collections::BTreeMap;
 

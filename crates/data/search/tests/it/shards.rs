@@ -1,4 +1,4 @@
-//! Stores with their indexes. A command runs as the kernel and a proxy run it, without any pause.
+//! Stores with their indexes. A command runs as a node and a proxy run it, without any pause.
 
 use std::sync::Arc;
 
