@@ -1,49 +1,70 @@
 //! Compares what is desired with what was seen and says what to commit. Pure: the same input gives the same plan,
 //! whoever leads; nothing is remembered between two calls but what is in the arguments.
 //!
+//! | function | decides | costs |
+//! |---|---|---|
+//! | [`decide_urgent`] | masters, in-sync sets and slot moves of some shards | these shards |
+//! | [`decide`] | the same for all shards, and everything else | the whole cluster |
+//!
 //! Every command carries the epoch for which it was made, so a plan that comes too late changes nothing.
 
-use base::Tick;
+use std::collections::BTreeSet;
+
+use base::{ShardId, Tick};
 
 use crate::certificates::rotation;
 use crate::config_recovery::{recall, settle, takeover};
 use crate::import::cutover;
 use crate::instances::skew;
-use crate::mastership::plan::look_after;
+use crate::mastership::plan::{Calm, look_after};
 use crate::mastership::preference;
 use crate::observed::Observed;
 use crate::placement::facts::note_facts;
+use crate::placement::ledger::Ledger;
 use crate::placement::{proxies, refill, relocation};
 use crate::restore::{lost, recovery, recycle_bin};
-use crate::state::{Command, State};
+use crate::state::{Command, Shard, State};
 use crate::{backups, capabilities, drills, edition, global, resharding};
+
+/// The next commands for these shards that clients may be waiting for. [`decide`] returns the same commands, among others.
+pub fn decide_urgent(
+    desired: &State,
+    observed: &Observed,
+    shards: &BTreeSet<ShardId>,
+    now: Tick,
+) -> Vec<Command> {
+    let mut plan = Vec::new();
+    if desired.is_any_scaled(shards) {
+        move_slots(desired, observed, now, &mut plan);
+    }
+    for shard in shards.iter().filter_map(|id| desired.shards.get(id)) {
+        tend_shard(desired, observed, shard, now, &mut plan);
+    }
+    plan
+}
 
 /// The next commands, in order.
 pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
     let mut plan = Vec::new();
     for (host, seen) in &observed.hosts {
-        let place = seen.place.clone();
+        let place = || seen.place.clone();
         match desired.hosts.get(host) {
-            None => plan.push(Command::JoinHost { host: host.clone(), place }),
-            Some(known) if known.place != place => {
-                plan.push(Command::PlaceHost { host: host.clone(), place });
+            None => plan.push(Command::JoinHost { host: host.clone(), place: place() }),
+            Some(known) if known.place != seen.place => {
+                plan.push(Command::PlaceHost { host: host.clone(), place: place() });
             }
             Some(_) => {}
         }
     }
     plan.extend(rotation::advance(desired, observed, now));
-    plan.extend(skew::step(desired, observed));
-    // Before masters change: what one has given up to its fence is complete, whether it lives or not.
-    plan.extend(resharding::step(desired, observed, now));
+    move_slots(desired, observed, now, &mut plan);
+    let mut ledger = Ledger::new(desired, observed, now);
     for shard in desired.shards.values() {
-        let deleting = desired.instances.get(&shard.instance).is_some_and(|i| i.deleting);
-        if !deleting {
-            note_facts(desired, observed, shard, &mut plan);
-            match shard.unsettled {
-                true if !recall::agrees(desired, observed, shard, now) => {}
-                true => plan.extend(settle::step(desired, observed, shard, now)),
-                false => look_after(desired, observed, shard, now, &mut plan),
-            }
+        if let Some(Calm { set_changes }) = tend_shard(desired, observed, shard, now, &mut plan) {
+            // Do not retire a node while this plan changes the in-sync set: relocation would count copies in the outdated set.
+            let is_early = |it: &Command| set_changes && matches!(it, Command::RetireNode { .. });
+            let step = relocation::step(desired, observed, shard, &mut ledger, now);
+            plan.extend(step.filter(|step| !is_early(step)));
         }
     }
     plan.extend(lost::step(desired, observed, now));
@@ -72,4 +93,31 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
         plan.extend(next.or_else(|| preference::spread(desired, observed, now)));
     }
     plan
+}
+
+/// Comes before masters change: the slots that a master has given up to its fence are complete, whether that master lives or not.
+fn move_slots(desired: &State, observed: &Observed, now: Tick, plan: &mut Vec<Command>) {
+    plan.extend(skew::step(desired, observed));
+    plan.extend(resharding::step(desired, observed, now));
+}
+
+/// Adds the commands for the master and the in-sync set of the shard. `None`: its nodes may not move now.
+fn tend_shard(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    now: Tick,
+    plan: &mut Vec<Command>,
+) -> Option<Calm> {
+    if desired.instances.get(&shard.instance).is_some_and(|instance| instance.deleting) {
+        return None;
+    }
+    note_facts(desired, observed, shard, plan);
+    if !shard.unsettled {
+        return look_after(desired, observed, shard, now, plan);
+    }
+    if recall::agrees(desired, observed, shard, now) {
+        plan.extend(settle::step(desired, observed, shard, now));
+    }
+    None
 }

@@ -24,13 +24,14 @@ pub(crate) use addresses::Addresses;
 use api::Capabilities;
 use axum::body::Bytes;
 use base::{ClusterId, clock};
+use futures_util::StreamExt as _;
 use identity::FirstVote;
 pub use identity::GroupId;
 pub(crate) use identity::{Envelope, Identity};
 pub(crate) use members::{ChangeError, SERVERS_COUNT_MAX};
 pub(crate) use net::{BODY_BYTES_MAX, ServeError};
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::ClientWriteError;
 use openraft::impls::leader_id_std;
 use openraft::{BasicNode, Config, EntryPayload, ReadPolicy, ServerState, SnapshotPolicy};
 use planner::config_recovery::model::is_of_later_group;
@@ -69,6 +70,16 @@ pub(crate) enum Answer {
     Nothing,
     Applied(Applied),
     Rejected(Rejected),
+}
+
+impl Answer {
+    fn into_result(self) -> Result<Applied, ProposeError> {
+        match self {
+            Answer::Applied(applied) => Ok(applied),
+            Answer::Rejected(rejected) => Err(rejected.into()),
+            Answer::Nothing => Err(ProposeError::Unknown("the entry was not a command".into())),
+        }
+    }
 }
 
 openraft::declare_raft_types!(
@@ -351,32 +362,61 @@ impl Consensus {
 
     /// Commits a command. The result is that of applying it.
     pub(crate) async fn propose(&self, command: Command) -> Result<Applied, ProposeError> {
+        self.propose_all(vec![command]).await.pop().expect("each command has a result")
+    }
+
+    /// Commits commands in their order, with one write to the log. Each command has its own result.
+    pub(crate) async fn propose_all(
+        &self,
+        commands: Vec<Command>,
+    ) -> Vec<Result<Applied, ProposeError>> {
         if self.is_superseded().await {
-            return Err(ProposeError::NotLeader(None));
+            return commands.iter().map(|_| Err(ProposeError::NotLeader(None))).collect();
         }
-        self.check_capabilities(&command).await?;
-        let proposal = Proposal { at: clock::unix_ms(), command };
-        let bytes = postcard::to_allocvec(&proposal).map_or(0, |bytes| bytes.len());
-        let patience = (PROPOSE_TIMEOUT + net::transfer_time_max(bytes)).min(PROPOSE_TIMEOUT_MAX);
-        let write = self.raft.client_write(proposal);
-        let result = match tokio::time::timeout(patience, write).await {
-            Ok(result) => result,
-            Err(_) => {
-                let text = format!("no majority in {} s", patience.as_secs());
-                return Err(ProposeError::Unknown(text));
-            }
+        let (mut checks, mut proposals) = (Vec::new(), Vec::new());
+        for command in commands {
+            let check = self.check_capabilities(&command).await;
+            proposals.extend(check.is_ok().then(|| Proposal { at: clock::unix_ms(), command }));
+            checks.push(check);
+        }
+        let mut written = Vec::new();
+        let failure = self.write(proposals, &mut written).await.err().unwrap_or_default();
+        let mut written = written.into_iter();
+        let result = |check: Result<(), Rejected>| {
+            check?;
+            written.next().unwrap_or_else(|| Err(ProposeError::Unknown(failure.clone())))
         };
-        match result {
-            Ok(response) => match response.data {
-                Answer::Applied(applied) => Ok(applied),
-                Answer::Rejected(rejected) => Err(rejected.into()),
-                Answer::Nothing => Err(ProposeError::Unknown("the entry was not a command".into())),
-            },
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
-                Err(ProposeError::NotLeader(forward.leader_node.map(|node| node.addr)))
-            }
-            Err(error) => Err(ProposeError::Unknown(error.to_string())),
+        checks.into_iter().map(result).collect()
+    }
+
+    /// Adds the result of each proposal to `results`. An error says why the remaining results are unknown.
+    async fn write(
+        &self,
+        proposals: Vec<Proposal>,
+        results: &mut Vec<Result<Applied, ProposeError>>,
+    ) -> Result<(), String> {
+        if proposals.is_empty() {
+            return Ok(());
         }
+        let bytes = postcard::to_allocvec(&proposals).map_or(0, |bytes| bytes.len());
+        let patience = (PROPOSE_TIMEOUT + net::transfer_time_max(bytes)).min(PROPOSE_TIMEOUT_MAX);
+        let write = async {
+            // The answers come in the order of the proposals (`Raft::client_write_many`).
+            let answers = self.raft.client_write_many(proposals).await;
+            let mut answers = answers.map_err(|error| error.to_string())?;
+            while let Some(answer) = answers.next().await {
+                results.push(match answer.map_err(|error| error.to_string())? {
+                    Ok(written) => written.response.into_result(),
+                    Err(ClientWriteError::ForwardToLeader(to)) => {
+                        Err(ProposeError::NotLeader(to.leader_node.map(|node| node.addr)))
+                    }
+                    Err(error) => Err(ProposeError::Unknown(error.to_string())),
+                });
+            }
+            Ok(())
+        };
+        let written = tokio::time::timeout(patience, write).await;
+        written.unwrap_or_else(|_| Err(format!("no majority in {} s", patience.as_secs())))
     }
 
     /// The capabilities of each config server; `None`: the server has not answered yet.

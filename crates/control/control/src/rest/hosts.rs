@@ -37,7 +37,7 @@ use crate::operations::runner;
 
 /// How long a report is parked while there is nothing new to answer.
 const PARK: Duration = Duration::from_millis(100);
-/// The same while a switchover waits for a node of this host, or a choice among replicas waits for their next answers.
+/// The same while a switchover waits for a node of this host, or the choice of a master waits for its next answer.
 const PARK_HURRIED: Duration = Duration::from_millis(10);
 /// The same for the renewal of an idle host. A master then always has more than half of its lease left.
 const PARK_IDLE: Duration = Duration::from_millis(400);
@@ -72,13 +72,13 @@ pub(super) async fn sync(
     if let Some(machine) = machine {
         note_machine(&app, &host, machine).await?;
     }
-    controller.step().await;
+    controller.step_after_report(&host).await;
     let is_hurried = controller.with(|state, observed, now| {
-        let mut successors =
-            state.shards.values().filter_map(|it| state.nodes.get(&it.awaited_successor()?));
-        let mut since = observed.shards.values().filter_map(|shard| shard.masterless_since);
-        since.any(|since| now.ms_since(since) < HURRY_MS)
-            || successors.any(|node| node.host == host)
+        state.nodes_of(&host).any(|node| {
+            let since = observed.shards.get(&node.shard).and_then(|shard| shard.masterless_since);
+            let awaited = state.shards.get(&node.shard).and_then(|it| it.awaited_successor());
+            since.is_some_and(|since| now.ms_since(since) < HURRY_MS) || awaited == Some(node.id)
+        })
     })?;
     let pause = if is_hurried { PARK_HURRIED } else { PARK };
     park(app.controller.consensus.watch(), report.revision, pause).await;
@@ -104,10 +104,6 @@ pub(super) async fn renew(
         .ok_or_else(|| ApiError::new(ErrorCode::Stale, "the renewed report is not known here"))?;
     app.reports.renew(&host);
     controller.accept(&report)?;
-    // Nothing has changed, so only a deadline can lead to a decision. The periodic check of backups sets the pace.
-    if controller.with(|_, observed, now| observed.backups.is_time(now))? {
-        controller.step().await;
-    }
     tokio::select! {
         () = park(controller.consensus.watch(), report.revision, PARK_IDLE) => {}
         () = controller.active() => {}

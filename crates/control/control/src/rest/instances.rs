@@ -19,7 +19,7 @@ use planner::instances::settings;
 use planner::mastership::vip;
 use planner::operations::model::Operation;
 use planner::state::Command;
-use planner::status::status;
+use planner::status::{instance_status, status};
 use planner::zones::model::ZoneChange;
 use protocol::parameters::{PARAMETERS, REDIS_VERSION, capability_of};
 use serde::Deserialize;
@@ -47,8 +47,9 @@ pub(super) async fn show(
 }
 
 fn find(app: &App, name: &str) -> Result<InstanceStatus, ApiError> {
-    let status = app.controller.with(|state, observed, now| status(state, observed, now))?;
-    let found = status.instances.into_iter().find(|instance| instance.name == name);
+    let found = app.controller.with(|state, observed, now| {
+        Some(instance_status(state, observed, state.instances.get(name)?, now))
+    })?;
     found.ok_or_else(|| no_instance(name))
 }
 

@@ -5,7 +5,7 @@
 //! | one that all hosts reach | one node: a replica that is in sync, else the master |
 //! | a directory on each host | the same among the nodes of each host; where none is in sync, any |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use api::{ArchiveOrder, BackupCut, BackupOrder, LogNeed, NodeOrder, is_shared};
 use base::{NodeId, ShardId, Tick};
@@ -58,7 +58,6 @@ fn archived(desired: &State, instance: &Instance, shard: &Shard) -> Option<Backu
 /// Shards with nodes on the host whose archive another host writes, with what that still needs of their logs: one of these nodes goes on if
 /// the other host is lost.
 pub fn needs(desired: &State, observed: &Observed, host: &str) -> BTreeMap<ShardId, LogNeed> {
-    let shards: BTreeSet<ShardId> = desired.nodes_of(host).map(|node| node.shard).collect();
     let need = |id: ShardId| {
         let shard = desired.shards.get(&id)?;
         let instance = desired.instances.get(&shard.instance)?;
@@ -69,11 +68,11 @@ pub fn needs(desired: &State, observed: &Observed, host: &str) -> BTreeMap<Shard
         let archiver = archiver(desired, shard, None).and_then(|id| desired.nodes.get(&id));
         match archiver {
             Some(node) if node.host == host => None,
-            Some(node) => Some((id, observed.backups.needs(node.id))),
+            Some(node) => Some((id, observed.backups.needs(id, node.id))),
             None => Some((id, LogNeed::Unknown)),
         }
     };
-    shards.into_iter().filter_map(need).collect()
+    desired.shards_on(host).into_iter().filter_map(need).collect()
 }
 
 /// The node whose log is archived. `host`: of those on this host; `None`: of all.

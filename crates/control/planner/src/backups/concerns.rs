@@ -173,8 +173,7 @@ fn should_be_heard(desired: &State, observed: &Observed, instance: &Instance, no
     let is_led = shards.all(|shard| shard.master().is_some());
     // An agent of 0.1.0 has no worker, and is about to be upgraded.
     let is_old = |node: &Node| observed.agent_lacks(&node.host, Capability::Release02);
-    let mut nodes = desired.nodes.values().filter(|node| instance.shards.contains(&node.shard));
-    instance.shards.iter().any(is_late) && is_led && !nodes.any(is_old)
+    instance.shards.iter().any(is_late) && is_led && !desired.nodes_in(instance).any(is_old)
 }
 
 /// What archives tell although they go on, each thing once. A host that has a store for itself is named.

@@ -31,9 +31,10 @@ pub(super) fn note(
     let is_new = |shard: ShardId, removal: &Removal| {
         known.get(&shard).is_none_or(|known| *known < removal.before)
     };
-    let nodes = observed.nodes.values().filter_map(|seen| seen.state.as_ref());
+    let states =
+        desired.nodes_in(instance).filter_map(|it| observed.nodes.get(&it.id)?.state.as_ref());
     let (mut mass, mut runs) = (Vec::new(), Vec::new());
-    for state in nodes.filter(|state| instance.shards.contains(&state.shard)) {
+    for state in states {
         let new_runs = state.removal_runs.iter().filter(|it| is_new(state.shard, &it.removal));
         for removal in state.removals.iter().filter(|it| is_new(state.shard, it)) {
             // A node of 0.5.0 reports only single commands.

@@ -35,6 +35,8 @@ pub struct SeenBackups {
     pub time: UnixMs,
     /// By host, with the arrival.
     reports: BTreeMap<String, (Tick, TransferReport)>,
+    /// The hosts that have reported an archive of the shard. Some of them may have dropped that archive since.
+    archivers: BTreeMap<ShardId, BTreeSet<String>>,
     /// When this leader heard first of a removal of many keys, by its shard and the op before it.
     removals: BTreeMap<(ShardId, Position), Tick>,
     /// When an archive of the shard last had all that it is to have; of one that never had, when this leader first knew the shard.
@@ -132,6 +134,9 @@ impl SeenBackups {
                 .archives
                 .extend(others.map(|archive| unattended(archive, error, now.ms_since(at))));
         }
+        for archive in &report.archives {
+            self.archivers.entry(archive.shard).or_default().insert(host.to_owned());
+        }
         self.reports.insert(host.to_owned(), (now, report));
     }
 
@@ -166,6 +171,13 @@ impl SeenBackups {
         for (_, report) in self.reports.values_mut() {
             report.archives.retain(|archive| !has_ended(archive));
         }
+        self.archivers.retain(|shard, hosts| {
+            hosts.retain(|host| {
+                let report = self.reports.get(host);
+                report.is_some_and(|(_, it)| it.archives.iter().any(|it| it.shard == *shard))
+            });
+            !hosts.is_empty()
+        });
         let mut told = BTreeMap::new();
         for state in observed.nodes.values().filter_map(|seen| seen.state.as_ref()) {
             for removal in &state.removals {
@@ -221,10 +233,19 @@ impl SeenBackups {
     }
 
     /// What the archive that this node's log goes to still needs of the logs of its shard.
-    pub(super) fn needs(&self, node: NodeId) -> LogNeed {
-        let mut archives = self.reports().flat_map(|(_, report)| &report.archives);
-        let archive = archives.find(|archive| archive.node == node);
-        archive.map_or(LogNeed::Unknown, |archive| archive.needs)
+    pub(super) fn needs(&self, shard: ShardId, node: NodeId) -> LogNeed {
+        let archive = self.archives_of(shard).find(|(_, archive)| archive.node == node);
+        archive.map_or(LogNeed::Unknown, |(_, archive)| archive.needs)
+    }
+
+    /// The archives of the shard, each with its host.
+    fn archives_of(&self, shard: ShardId) -> impl Iterator<Item = (&str, &ArchiveState)> {
+        let hosts = self.archivers.get(&shard).into_iter().flatten();
+        let reports = hosts.filter_map(|host| self.reports.get_key_value(host));
+        reports.flat_map(move |(host, (_, report))| {
+            let archives = report.archives.iter().filter(move |archive| archive.shard == shard);
+            archives.map(move |archive| (host.as_str(), archive))
+        })
     }
 
     /// Hosts whose workers can use the store, the best first: one that uses it already has what it needs for that.
@@ -257,10 +278,7 @@ impl SeenBackups {
         &'a self,
         instance: &'a Instance,
     ) -> impl Iterator<Item = (&'a str, &'a ArchiveState)> {
-        let all = self
-            .reports()
-            .flat_map(|(host, report)| report.archives.iter().map(move |archive| (host, archive)));
-        all.filter(|(_, archive)| instance.shards.contains(&archive.shard))
+        instance.shards.iter().flat_map(move |shard| self.archives_of(*shard))
     }
 
     /// The archive of the shard that is worth most: it reaches to the present, and back as far as any of these.
@@ -270,8 +288,8 @@ impl SeenBackups {
         shard: ShardId,
     ) -> Option<&'a ArchiveState> {
         let all = || {
-            let archives = self.archives(instance).map(|(_, archive)| archive);
-            archives.filter(move |archive| archive.shard == shard)
+            let archives = self.archives_of(shard).map(|(_, archive)| archive);
+            archives.filter(move |_| instance.shards.contains(&shard))
         };
         let end = |archive: &ArchiveState| archive.reach.map_or(UnixMs(0), |(_, to)| to.at_ms);
         let newest = all().map(end).max()?;

@@ -28,9 +28,7 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
             Conversion::HadProxies => false,
         };
         if is_ready {
-            let shards = instance.shards.iter().filter_map(|id| desired.shards.get(id));
-            let nodes = shards.flat_map(|shard| &shard.nodes);
-            let hosts = nodes.filter_map(|id| Some(desired.nodes.get(id)?.host.as_str()));
+            let hosts = desired.nodes_in(instance).map(|node| node.host.as_str());
             let taken = ports::foreign(observed, &[], hosts);
             plan.push(Command::EndConversion { name: name.clone(), taken });
         }

@@ -148,7 +148,7 @@ mod tests {
     fn a_pause_of_the_config_server_makes_no_clock_wrong() {
         let mut observed = hosts(&[0, 0]);
         let pause_ms = 60_000;
-        observed.forgive_pause(NOW.plus_ms(pause_ms));
+        observed.forgive_pause(pause_ms, NOW.plus_ms(pause_ms));
         let first = observed.hosts.get_mut("a").expect("inserted above");
         first.time = Some(TODAY.plus_ms(pause_ms));
         assert_eq!(warnings(&observed, NOW.plus_ms(pause_ms)), [""; 0]);

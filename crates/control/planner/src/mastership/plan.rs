@@ -8,11 +8,17 @@ use crate::mastership::in_sync::{tend_emptied, tend_in_sync};
 use crate::mastership::seen::MARGIN_MS;
 use crate::mastership::{disk, preference, switchover};
 use crate::observed::{Observed, SeenNode};
-use crate::placement::relocation;
 use crate::state::{Command, Mastership, Shard, State};
 
 /// The last phase in the record of a promotion. The phase is added when the new master serves.
 const SERVES: &str = "promote and bind the endpoint";
+
+/// A shard whose master is healthy and stays. Its nodes may move.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Calm {
+    /// The plan changes the in-sync set.
+    pub(crate) set_changes: bool,
+}
 
 /// Adds the next commands for the mastership of `shard` to `plan`.
 pub(crate) fn look_after(
@@ -21,7 +27,7 @@ pub(crate) fn look_after(
     shard: &Shard,
     now: Tick,
     plan: &mut Vec<Command>,
-) {
+) -> Option<Calm> {
     match shard.mastership {
         Mastership::Vacant => {
             let cause = match desired.is_new(shard) {
@@ -48,10 +54,11 @@ pub(crate) fn look_after(
             } else if let Some((cause, why)) = why_suspect(desired, observed, shard, now) {
                 suspect(desired, observed, shard, (cause, why), now, plan);
             } else {
-                tend(desired, observed, shard, now, plan);
+                return tend(desired, observed, shard, now, plan);
             }
         }
     }
+    None
 }
 
 /// Handles a master that is certainly gone: names its successor, or reports once why there is no successor.
@@ -259,25 +266,29 @@ fn suspect(
 }
 
 /// Handles a healthy master: updates the in-sync set, and advances the switchover.
-fn tend(desired: &State, observed: &Observed, shard: &Shard, now: Tick, plan: &mut Vec<Command>) {
+fn tend(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    now: Tick,
+    plan: &mut Vec<Command>,
+) -> Option<Calm> {
+    let mut calm = None;
     if observed.live_master(desired, shard, now).is_some() {
         let planned = plan.len();
         tend_emptied(desired, observed, shard, plan);
         tend_in_sync(desired, observed, shard, now, plan);
-        // Do not retire a node while this plan changes the in-sync set: relocation would count copies in the outdated set.
         let set_changes = plan.len() > planned;
-        let is_early = |step: &Command| set_changes && matches!(step, Command::RetireNode { .. });
         complete_move(desired, observed, shard, now, plan);
-        let moves = disk::make_way(desired, observed, shard, now)
-            .or_else(|| preference::hand_over(desired, observed, shard, now))
-            .or_else(|| {
-                relocation::step(desired, observed, shard, now).filter(|step| !is_early(step))
-            });
-        plan.extend(moves);
+        let switchover = disk::make_way(desired, observed, shard, now)
+            .or_else(|| preference::hand_over(desired, observed, shard, now));
+        calm = switchover.is_none().then_some(Calm { set_changes });
+        plan.extend(switchover);
     }
     if let Some(switchover) = &shard.switchover {
         plan.extend(switchover::step(desired, observed, shard, switchover, now));
     }
+    calm
 }
 
 /// Completes the record of a promotion when the new master serves.

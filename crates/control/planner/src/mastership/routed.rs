@@ -9,19 +9,26 @@ use std::net::Ipv4Addr;
 use api::Edition;
 
 use crate::placement::model::Proxy;
+use crate::resharding::routes::instances_on;
 use crate::state::{Instance, State};
 
 /// The routed addresses that `host` may have.
 pub fn addresses(desired: &State, host: &str) -> BTreeSet<Ipv4Addr> {
     let address =
         |instance: &Instance| instance.routed().filter(|_| hosts(desired, instance).contains(host));
-    desired.instances.values().filter_map(address).collect()
+    instances_near(desired, host).filter_map(address).collect()
 }
 
 /// The addresses that move between the hosts of proxies, and belong on `host`.
 pub fn proxy_vips(desired: &State, host: &str) -> BTreeSet<Ipv4Addr> {
     let address = |it: &Instance| it.proxy_vip().filter(|_| hosts(desired, it).contains(host));
-    desired.instances.values().filter_map(address).collect()
+    instances_near(desired, host).filter_map(address).collect()
+}
+
+/// The only instances for which [`hosts`] can name this host.
+fn instances_near<'a>(desired: &'a State, host: &'a str) -> impl Iterator<Item = &'a Instance> {
+    let unsure = desired.unsure.iter().map(String::as_str);
+    instances_on(desired, host).into_iter().chain(unsure).filter_map(|it| desired.instances.get(it))
 }
 
 /// The hosts that may have the address of the instance.

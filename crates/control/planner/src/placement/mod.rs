@@ -3,6 +3,7 @@
 pub mod addresses;
 pub(crate) mod choice;
 pub(crate) mod facts;
+pub(crate) mod ledger;
 pub mod model;
 pub mod ports;
 pub mod proxies;

@@ -18,7 +18,8 @@ use base::{NodeId, Tick};
 
 use crate::observed::Observed;
 use crate::placement::choice::{self, Crowding, Side, Spot, best, crowding};
-use crate::placement::resources::{self, open_hosts, why_leave};
+use crate::placement::ledger::{Ledger, has_node};
+use crate::placement::resources::{self, why_leave};
 use crate::placement::{ports, refill};
 use crate::state::{Command, Instance, Node, Shard, State};
 
@@ -47,10 +48,11 @@ enum Holds {
 }
 
 /// The next step towards nodes that stand as they should.
-pub(crate) fn step(
+pub(crate) fn step<'a>(
     desired: &State,
     observed: &Observed,
     shard: &Shard,
+    ledger: &mut Ledger<'a>,
     now: Tick,
 ) -> Option<Command> {
     if shard.switchover.is_some() {
@@ -87,21 +89,24 @@ pub(crate) fn step(
         let reason = why(node).unwrap_or_else(|| "the other nodes are placed better".into());
         return Some(Command::RetireNode { shard: id, epoch, node: node.id, reason });
     }
-    let free = match keep.len() < wanted {
-        true => hosts_for_missing(desired, observed, shard, &keep, now),
-        false => free_hosts(desired, observed, shard, now),
+    let ample = |free: &[Spot<'a>]| {
+        let is_ample = |spot: &Spot<'_>| !resources::is_disk_short(desired, observed, spot.host);
+        Vec::from_iter(free.iter().copied().filter(is_ample))
     };
-    let is_ample = |spot: &Spot<'_>| !resources::is_disk_short(desired, observed, spot.host);
-    let ample = || free.iter().copied().filter(is_ample).collect::<Vec<_>>();
-    if keep.len() < wanted {
+    let others = spots_of(&keep);
+    let (spot, reason) = if keep.len() < wanted {
+        let free = hosts_for_missing(desired, ledger, shard, &keep);
         // A copy on a nearly full disk is better than none.
-        let others = spots_of(&keep);
-        let host = best(&ample(), &others).or_else(|| best(&free, &others))?.host;
-        let reason = nodes.find_map(why).unwrap_or_else(|| "a node is missing".into());
-        return Some(place(desired, observed, shard, host, reason));
-    }
-    let host = better_host(&keep, &ample())?;
-    Some(place(desired, observed, shard, host, "its nodes stand apart then".to_owned()))
+        let spot = best(&ample(&free), &others).or_else(|| best(&free, &others))?;
+        (spot, nodes.find_map(why).unwrap_or_else(|| "a node is missing".into()))
+    } else if crowding(&others) == Crowding::default() {
+        return None;
+    } else {
+        let free = free_hosts(desired, shard, &ledger.candidates(desired, shard));
+        (better_host(&keep, &ample(&free))?, "its nodes stand apart then".to_owned())
+    };
+    ledger.book(&spot);
+    Some(place(desired, observed, shard, spot.host, reason))
 }
 
 /// The command that gives the shard a node on `host`.
@@ -154,7 +159,8 @@ pub(crate) fn shortage(
     let (wanted, keep) = (shard.nodes_wanted(), kept(desired, observed, shard, now));
     let is_stuck = keep.len() < wanted
         && shard.nodes.len() <= wanted
-        && hosts_for_missing(desired, observed, shard, &keep, now).is_empty();
+        && hosts_for_missing(desired, &Ledger::new(desired, observed, now), shard, &keep)
+            .is_empty();
     is_stuck.then(|| {
         let missing = wanted - keep.len();
         let paired = desired.instance_of(shard.id).filter(|instance| instance.has_two_zones());
@@ -283,52 +289,31 @@ fn worth_keeping(mut seats: Vec<Seat<'_>>, wanted: usize) -> Vec<Seat<'_>> {
     seats
 }
 
-/// Those that have no node of the shard, not even one that is yet to be removed; all of them where there is none such, and the
-/// instance may share hosts.
-fn free_hosts<'a>(
-    desired: &'a State,
-    observed: &Observed,
-    shard: &Shard,
-    now: Tick,
-) -> Vec<Spot<'a>> {
-    let open = open_spots(desired, observed, shard, now);
-    let is_free = |spot: &Spot<'_>| !desired.nodes_of(spot.host).any(|node| node.shard == shard.id);
+/// The open hosts that have no node of the shard. Where there is no such host and the instance may share hosts, all open hosts.
+fn free_hosts<'a>(desired: &State, shard: &Shard, open: &[Spot<'a>]) -> Vec<Spot<'a>> {
+    let is_free = |spot: &Spot<'_>| !has_node(desired, spot.host, shard);
     let may_share = desired.instance_of(shard.id).is_some_and(|instance| instance.share_hosts);
     let has_free = |side: Side| open.iter().any(|spot| spot.side == side && is_free(spot));
     let takes = |spot: &Spot<'_>| is_free(spot) || (may_share && !has_free(spot.side));
     open.iter().copied().filter(takes).collect()
 }
 
-/// The live hosts in the zones of the shard.
-fn open_spots<'a>(
-    desired: &'a State,
-    observed: &Observed,
-    shard: &Shard,
-    now: Tick,
-) -> Vec<Spot<'a>> {
-    let instance = desired.instance_of(shard.id);
-    let open = open_hosts(desired, observed, now).into_iter();
-    let spots = open.map(|host| Spot::of(desired, host, instance));
-    spots.filter(|spot| spot.side != Side::Outside).collect()
-}
-
 /// The free hosts for a node that is missing beside `keep`. One of two zones gets more than its share only if the other zone is alive
 /// and has no free host.
 fn hosts_for_missing<'a>(
-    desired: &'a State,
-    observed: &Observed,
+    desired: &State,
+    ledger: &Ledger<'a>,
     shard: &Shard,
     keep: &[Seat<'_>],
-    now: Tick,
 ) -> Vec<Spot<'a>> {
-    let open = open_spots(desired, observed, shard, now);
+    let open = ledger.candidates(desired, shard);
     let is_alive = |side: Side| open.iter().any(|spot| spot.side == side);
     let are_both_alive = is_alive(Side::Home) && is_alive(Side::Standby);
     let has_room = |side: Side| {
         let there = keep.iter().filter(|seat| seat.spot.side == side).count();
         there < side.share_of(shard.nodes_wanted())
     };
-    let mut free = free_hosts(desired, observed, shard, now);
+    let mut free = free_hosts(desired, shard, &open);
     if !are_both_alive || free.iter().any(|spot| has_room(spot.side)) {
         free.retain(|spot| has_room(spot.side));
     }
@@ -336,23 +321,18 @@ fn hosts_for_missing<'a>(
 }
 
 /// A free host that would make the nodes stand better than they do, if one took the place of another.
-fn better_host<'a>(keep: &[Seat<'_>], free: &[Spot<'a>]) -> Option<&'a str> {
-    let now = crowding(&spots_of(keep));
-    if now == Crowding::default() {
-        return None;
-    }
-    let mut best: Option<(Crowding, usize, &'a str)> = None;
-    for at in (0..keep.len()).filter(|at| !keep[*at].is_master) {
+fn better_host<'a>(keep: &[Seat<'_>], free: &[Spot<'a>]) -> Option<Spot<'a>> {
+    let with = |at: usize, spot: &Spot<'a>| {
         let mut rest = keep.to_vec();
         rest.remove(at);
-        for spot in free {
-            let mut spots = spots_of(&rest);
-            spots.push(*spot);
-            let found = (crowding(&spots), spot.nodes, spot.host);
-            best = Some(best.map_or(found, |known| known.min(found)));
-        }
-    }
-    best.filter(|(crowding, ..)| *crowding < now).map(|(_, _, host)| host)
+        let mut spots = spots_of(&rest);
+        spots.push(*spot);
+        (crowding(&spots), *spot)
+    };
+    let replicas = (0..keep.len()).filter(|at| !keep[*at].is_master);
+    let exchanges = replicas.flat_map(|at| free.iter().map(move |spot| with(at, spot)));
+    let (after, spot) = exchanges.min_by_key(|(after, spot)| (*after, spot.nodes, spot.host))?;
+    (after < crowding(&spots_of(keep))).then_some(spot)
 }
 
 /// Nodes of a deleted instance that are still to be removed. Those on a host that has been silent for `replace_ms` do not count:

@@ -32,6 +32,7 @@ mod apply;
 mod command;
 mod conversions;
 mod edit;
+mod table;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -43,6 +44,7 @@ use base::{
 pub use command::{AdministrationChange, Applied, Command, Proposal, Rejected};
 use protocol::parameters::{KEEP_TOGETHER, KEEP_TOGETHER_AUTO, KEEP_TOGETHER_FOUND};
 use serde::{Deserialize, Serialize};
+pub use table::Table;
 
 use crate::access::model::AccessState;
 use crate::alarms::model::AlarmState;
@@ -118,9 +120,9 @@ pub struct State {
     #[serde(default)]
     pub limits: BTreeMap<String, Limits>,
     pub shards: BTreeMap<ShardId, Shard>,
-    pub nodes: BTreeMap<NodeId, Node>,
+    pub nodes: Table<NodeId, Node>,
     #[serde(default)]
-    pub proxies: BTreeMap<ProxyId, Proxy>,
+    pub proxies: Table<ProxyId, Proxy>,
     /// Instances that get another number of shards.
     #[serde(default)]
     pub scalings: BTreeMap<String, Scaling>,
@@ -519,17 +521,34 @@ impl std::fmt::Display for Mismatch {
 impl State {
     /// The nodes of a host, in order.
     pub fn nodes_of<'a>(&'a self, host: &'a str) -> impl Iterator<Item = &'a Node> {
-        self.nodes.values().filter(move |node| node.host == host)
+        self.nodes.on(host)
+    }
+
+    /// The shards that have a node on the host.
+    pub fn shards_on(&self, host: &str) -> BTreeSet<ShardId> {
+        self.nodes.on(host).map(|node| node.shard).collect()
+    }
+
+    /// The nodes of an instance, without retired nodes.
+    pub fn nodes_in<'a>(&'a self, instance: &'a Instance) -> impl Iterator<Item = &'a Node> {
+        let shards = instance.shards.iter().filter_map(|id| self.shards.get(id));
+        shards.flat_map(|shard| &shard.nodes).filter_map(|id| self.nodes.get(id))
+    }
+
+    /// Whether one of the shards belongs to an instance whose slots move.
+    pub(crate) fn is_any_scaled(&self, shards: &BTreeSet<ShardId>) -> bool {
+        let mut shards = shards.iter().filter_map(|id| self.shards.get(id));
+        shards.any(|shard| self.scalings.contains_key(&shard.instance))
     }
 
     /// The proxies of an instance, in order.
     pub fn proxies_of<'a>(&'a self, instance: &'a str) -> impl Iterator<Item = &'a Proxy> {
-        self.proxies.values().filter(move |proxy| proxy.instance == instance)
+        self.proxies.of(instance)
     }
 
     /// The proxies on a host, in order.
     pub fn proxies_on<'a>(&'a self, host: &'a str) -> impl Iterator<Item = &'a Proxy> {
-        self.proxies.values().filter(move |proxy| proxy.host == host)
+        self.proxies.on(host)
     }
 
     /// Whether the host is to be emptied.

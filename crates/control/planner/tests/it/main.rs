@@ -9,6 +9,7 @@ mod contract;
 mod cutover;
 mod drill;
 mod exclusions;
+mod fleet;
 mod global;
 mod last_writes;
 mod lease;

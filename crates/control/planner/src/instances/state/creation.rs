@@ -118,10 +118,8 @@ impl State {
         foreign: &BTreeSet<u16>,
     ) -> Result<BTreeMap<NodeId, u16>, Rejected> {
         let mut ports = Ports::new(self, instance, foreign);
-        let shards = instance.shards.iter().filter_map(|id| self.shards.get(id));
-        let nodes = shards.flat_map(|shard| &shard.nodes).filter_map(|id| self.nodes.get(id));
         let mut chosen = BTreeMap::new();
-        for node in nodes {
+        for node in self.nodes_in(instance) {
             chosen.insert(node.id, ports.take(&node.host)?);
         }
         Ok(chosen)

@@ -227,7 +227,7 @@ impl State {
             let address = |instance| self.endpoint_on(instance, host).parse::<SocketAddr>().ok();
             address(a).zip(address(b)).is_some_and(|(a, b)| is_same_place(a, b))
         };
-        a.endpoint == b.endpoint || self.hosts.keys().any(clash)
+        a.endpoint == b.endpoint || a.port() == b.port() && self.hosts.keys().any(clash)
     }
 
     pub(crate) fn set_endpoint(

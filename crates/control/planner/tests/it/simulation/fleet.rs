@@ -14,7 +14,6 @@ use base::{Durability, Epoch, NodeId, ShardId, Tick, UnixMs};
 use planner::mastership::lease;
 use planner::observed::Observed;
 use planner::orders::{orders, removals};
-use planner::reconcile::decide;
 use planner::resharding::model::{MovePhase, SlotChange};
 use planner::resharding::routes::routes;
 use planner::state::{Applied, Command, Proposal, Rejected, State};
@@ -227,8 +226,7 @@ impl Fleet {
         let now = self.tick();
         for _ in 0..ROUNDS_MAX {
             let Some(observed) = &mut self.leader else { return };
-            observed.refresh(&self.state, now);
-            let plan = decide(&self.state, observed, now);
+            let plan = crate::fleet::checked_plan(&self.state, observed, now);
             let mut any = false;
             for command in &plan {
                 any |= self.apply(command).is_ok();

@@ -10,7 +10,6 @@ use planner::mastership::confirmed::Confirmed;
 use planner::mastership::lease;
 use planner::observed::{FRESH_MS, Observed};
 use planner::orders::orders;
-use planner::reconcile::decide;
 use planner::state::{Applied, Command, Proposal, Rejected, State};
 use planner::status::loss_ms_max;
 
@@ -493,7 +492,7 @@ impl Site {
         let now = self.tick();
         if let Some(leader) = &mut self.leader {
             if self.now > leader.ran_at + 500 {
-                leader.observed.forgive_pause(now);
+                leader.observed.forgive_pause(self.now - leader.ran_at, now);
             }
             leader.ran_at = self.now;
         }
@@ -503,8 +502,7 @@ impl Site {
         let now = self.tick();
         for _ in 0..ROUNDS_MAX {
             let Some(leader) = &mut self.leader else { return };
-            leader.observed.refresh(&self.state, now);
-            let plan = decide(&self.state, &leader.observed, now);
+            let plan = crate::fleet::checked_plan(&self.state, &mut leader.observed, now);
             let mut any = false;
             for command in plan {
                 any |= self.apply(&command).is_ok();

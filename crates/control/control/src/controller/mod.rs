@@ -5,6 +5,8 @@
 //!             tick ------^
 //! ```
 //!
+//! [`steps`] says when the controller decides, and for which shards.
+//!
 //! Invariants
 //! - Only a leader whose state is the newest remembers and decides. It starts with nothing observed at each
 //!   election, and forgets everything when it no longer leads.
@@ -13,37 +15,35 @@
 //! - A lease is noted in the memory before the answer that carries it leaves, and only while a majority
 //!   certainly follows this leader.
 
+mod steps;
+
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use api::{ApiError, ErrorCode, HostReport, LeaseGrant};
-use base::{ClusterId, Tick, clock};
-use planner::config_recovery::outdated;
+use base::{ClusterId, ShardId, Tick, clock};
 use planner::mastership::confirmed::Confirmed;
 use planner::mastership::lease;
-use planner::observed::{Moving, Observed, ReportRefused};
-use planner::reconcile::decide;
-use planner::state::{Applied, Command, State};
+use planner::observed::{Observed, ReportRefused, SeenShard};
+use planner::state::{Command, State};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 
-use crate::consensus::{Consensus, ProposeError};
+use crate::consensus::Consensus;
 
 /// How often time alone is looked at.
 const TICK: Duration = Duration::from_millis(50);
-/// Each report causes a step. While all hosts have reported within this time and nothing is under way, ticks cause none.
+/// Ticks are this far apart while all hosts have reported within this time, and nothing is under way.
 const CALM_MS: u64 = 150;
 /// The same while idle hosts send renewals.
 const IDLE_CALM_MS: u64 = 600;
+/// The least time between two sweeps while idle hosts send renewals. Only long deadlines can pass then.
+const IDLE_SWEEP_MS: u64 = 500;
 /// All hosts send whole reports for this long after a commit, or after a request has waited for reports, ms.
 const ACTIVE_MS: u64 = 1_000;
 /// A tick that comes so late shows that this process did not run: nothing is concluded from that time.
 const PAUSE_MS: u64 = 500;
-/// Decisions that may follow from each other in one step.
-const ROUNDS_MAX: usize = 8;
-/// How long a request waits for the decisions that follow from it. An agent sends its next report after the answer, so a
-/// longer wait for slow commits would make a healthy host look silent.
-const STEP_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a new leader may take to confirm that its state is the newest, before it tries again.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -51,7 +51,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Controller {
     pub(crate) consensus: Consensus,
     pub(crate) cluster: ClusterId,
-    /// Wakes tasks that wait for a report, a commit or the next tick.
+    /// Wakes tasks that wait for a commit or a sweep.
     changes: Notify,
     /// Whether idle hosts may send renewals. Changes only under the lock of `leading`.
     idle: watch::Sender<bool>,
@@ -73,6 +73,10 @@ struct Leading {
     looked: Tick,
     /// See [`ACTIVE_MS`].
     active_at: Tick,
+    /// The end of the last sweep.
+    swept_at: Tick,
+    /// The shards that wait for an urgent step.
+    urgent: BTreeSet<ShardId>,
 }
 
 impl Leading {
@@ -81,7 +85,7 @@ impl Leading {
         let pause_ms = now.ms_since(self.looked);
         if pause_ms > PAUSE_MS {
             tracing::warn!(pause_ms, "this process was paused");
-            self.observed.forgive_pause(now);
+            self.observed.forgive_pause(pause_ms, now);
         }
         self.looked = now;
     }
@@ -100,11 +104,15 @@ fn is_calm(state: &State, observed: &Observed, now: Tick, silent_ms_max: u64) ->
 /// Whether no decision waits for a report or for a short deadline.
 fn is_settled(state: &State, observed: &Observed, now: Tick) -> bool {
     is_calm(state, observed, now, IDLE_CALM_MS)
-        && observed.shards.values().all(|it| it.unserved_since.is_none() && it.switchover.is_none())
+        && observed.shards.values().all(is_quiet)
         && observed.work.operations.running().next().is_none()
         && observed.drill.is_none()
         && state.scalings.is_empty()
         && state.conversions.is_empty()
+}
+
+fn is_quiet(shard: &SeenShard) -> bool {
+    shard.masterless_since.is_none() && shard.unserved_since.is_none() && shard.switchover.is_none()
 }
 
 impl Controller {
@@ -132,10 +140,10 @@ impl Controller {
             let is_idle = self.is_idle();
             let calm = self.with(|state, observed, now| is_calm(state, observed, now, CALM_MS));
             let pause = if is_idle || calm.unwrap_or(false) {
+                self.sweep_after(if is_idle { IDLE_SWEEP_MS } else { CALM_MS }).await;
                 Duration::from_millis(CALM_MS)
             } else {
-                self.notify();
-                self.step_here().await;
+                self.sweep_after(0).await;
                 TICK
             };
             tokio::select! {
@@ -188,8 +196,14 @@ impl Controller {
             let looked = clock::tick();
             let mut observed = Observed::new(looked);
             observed.confirmed = self.confirmed();
-            *self.memory() =
-                Some(Leading { term: servers.term, observed, looked, active_at: looked });
+            *self.memory() = Some(Leading {
+                term: servers.term,
+                observed,
+                looked,
+                active_at: looked,
+                swept_at: looked,
+                urgent: BTreeSet::new(),
+            });
         }
     }
 
@@ -227,6 +241,13 @@ impl Controller {
         &self,
         look: impl FnOnce(&State, &mut Observed, Tick) -> T,
     ) -> Result<T, ApiError> {
+        self.as_leader(|state, leading, now| look(state, &mut leading.observed, now))
+    }
+
+    fn as_leader<T>(
+        &self,
+        look: impl FnOnce(&State, &mut Leading, Tick) -> T,
+    ) -> Result<T, ApiError> {
         let mut memory = self.memory();
         let Some(leading) = &mut *memory else {
             drop(memory);
@@ -237,10 +258,10 @@ impl Controller {
         let now = clock::tick();
         leading.wake(now);
         leading.observed.backups.time = clock::unix_ms();
-        Ok(look(&state, &mut leading.observed, now))
+        Ok(look(&state, leading, now))
     }
 
-    /// Completes at the next report or commit after this call, or at a tick without them. Call this before reading the state, and await it afterwards.
+    /// Completes at the next commit or [sweep](steps) after this call. Call this before reading the state, and await it afterwards.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.activate();
         self.changed_in_background()
@@ -317,11 +338,14 @@ impl Controller {
 
     /// Takes in a report; the instant is that of its arrival.
     pub(crate) fn accept(&self, report: &HostReport) -> Result<Tick, ApiError> {
-        let accepted = self.with(|state, observed, now| {
-            observed.accept(self.cluster, state, report, now).map(|()| now)
+        let (accepted, is_troubled) = self.with(|state, observed, now| {
+            let accepted = observed.accept(self.cluster, state, report, now).map(|()| now);
+            let nodes = state.nodes_of(&report.host);
+            (accepted, !nodes.filter_map(|node| observed.shards.get(&node.shard)).all(is_quiet))
         })?;
-        self.update_idle();
-        self.notify();
+        if is_troubled && self.is_idle() {
+            self.update_idle();
+        }
         accepted.map_err(|refused| {
             let code = match refused {
                 ReportRefused::ForeignCluster { .. } => ErrorCode::ForeignCluster,
@@ -330,18 +354,6 @@ impl Controller {
             };
             ApiError::new(code, refused.to_string())
         })
-    }
-
-    /// Decides and commits until there is nothing left to decide. Returns after [`STEP_TIMEOUT`] at the latest.
-    ///
-    /// The step goes on in its own task even if the request ends: a step must not end between a commit and its note.
-    pub(crate) async fn step(self: &Arc<Controller>) {
-        let controller = Arc::clone(self);
-        let step = tokio::spawn(async move { controller.step_here().await });
-        if let Ok(Err(error)) = tokio::time::timeout(STEP_TIMEOUT, step).await {
-            tracing::error!(%error, "a step of the controller failed");
-        }
-        self.notify();
     }
 
     /// Decides nothing any more, as others are in charge.
@@ -356,88 +368,11 @@ impl Controller {
         self.given_up.get()
     }
 
-    async fn step_here(&self) {
-        if self.given_up.get().is_some() {
-            return;
-        }
-        let _one_at_a_time = self.stepping.lock().await;
-        for _ in 0..ROUNDS_MAX {
-            let plan = self.with(|state, observed, now| {
-                observed.server_capabilities = self.consensus.capabilities();
-                observed.refresh(state, now);
-                let mut plan = decide(state, observed, now);
-                if !outdated::may_name(state, observed, self.start, now) {
-                    plan.retain(|command| !matches!(command, Command::Promote { .. }));
-                }
-                (plan, now)
-            });
-            let Ok((plan, decided)) = plan else { return };
-            if plan.is_empty() {
-                return;
-            }
-            let mut any_applied = false;
-            for command in plan {
-                match self.commit_at(&command, decided).await {
-                    Ok(_) => any_applied = true,
-                    Err(ProposeError::Rejected(rejected)) => {
-                        tracing::debug!(%rejected, ?command, "came too late");
-                    }
-                    Err(error @ (ProposeError::NotLeader(_) | ProposeError::Unknown(_))) => {
-                        tracing::warn!(%error, ?command, "not committed");
-                        return;
-                    }
-                }
-            }
-            if !any_applied {
-                return;
-            }
-        }
-    }
-
-    /// Commits a command that a person asked for.
-    pub(crate) async fn commit(&self, command: &Command) -> Result<Applied, ProposeError> {
-        self.commit_at(command, clock::tick()).await
-    }
-
-    async fn commit_at(&self, command: &Command, decided: Tick) -> Result<Applied, ProposeError> {
-        // A failover must not wait for an upgrade: with an older config server it stays on its timeline.
-        let branching = command.on_new_timeline().filter(|it| self.is_readable_by_all(it));
-        let applied = self.consensus.propose(branching.unwrap_or_else(|| command.clone())).await?;
-        self.note(command, &applied, decided);
-        self.activate();
-        self.notify();
-        Ok(applied)
-    }
-
     /// Whether every config server can read the command. For a silent server, the committed capabilities count.
     pub(crate) fn is_readable_by_all(&self, command: &Command) -> bool {
         let common = self.consensus.state().capabilities.common;
         let mut servers = self.consensus.capabilities().into_values();
         servers.all(|known| known.unwrap_or(common).has(command.capabilities()))
-    }
-
-    /// Remembers what the leader alone needs of a command that was committed.
-    fn note(&self, command: &Command, applied: &Applied, decided: Tick) {
-        let noted = self.with(|state, observed, now| {
-            match (command, applied.event) {
-                (Command::Promote { shard, .. }, Some(event)) => {
-                    let moving = Moving { event, decided, committed: now };
-                    observed.shards.entry(*shard).or_default().moving = Some(moving);
-                }
-                (Command::CompleteMove { event, .. }, _) => {
-                    for shard in observed.shards.values_mut() {
-                        shard.moving = shard.moving.filter(|moving| moving.event != *event);
-                    }
-                }
-                _ => {}
-            }
-            if let Some(event) = applied.event.and_then(|id| state.event(id)) {
-                tracing::info!(event = event.id, "{}", event.message);
-            }
-        });
-        if noted.is_err() {
-            tracing::debug!("the leadership ended while a command was committed");
-        }
     }
 
     /// The revision of the newest state there is; `None` unless this server certainly leads.

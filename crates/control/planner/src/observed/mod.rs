@@ -8,6 +8,8 @@
 //!   greater sequence number; none that is older than the promotion of a node of the host.
 //! - All instants are those of this leader's monotonic clock.
 
+mod timers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -29,7 +31,7 @@ use crate::operations::leader::LeaderWork;
 use crate::placement::seen::Resources;
 use crate::resharding::routes::SlotMaps;
 use crate::resharding::seen::{SeenMoves, Stalls};
-use crate::state::{Mastership, Node, Shard, State, SwitchoverPhase};
+use crate::state::{Mastership, Node, Shard, State};
 use crate::upgrades::model::Service;
 use crate::upgrades::seen::SeenPrograms;
 
@@ -103,6 +105,8 @@ pub struct Observed {
     pub(crate) recall: Recall,
     /// When processes on silent hosts last answered, by address: see [`silent`](crate::hosts::silent).
     pub answers: BTreeMap<String, Tick>,
+    /// The end of the last pause of this process.
+    pub(crate) resumed_at: Option<Tick>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -306,7 +310,7 @@ impl Observed {
             let told = report.proxies.iter().find(|told| told.proxy == proxy.id);
             self.accept_proxy(proxy.id, told, now);
         }
-        self.refresh(desired, now);
+        self.refresh_shards(desired, &desired.shards_on(&report.host), now);
         Ok(())
     }
 
@@ -371,6 +375,7 @@ impl Observed {
         };
         let former = before.and_then(|seen| seen.error_since);
         seen.error_since = since(seen.complaint().is_some(), former, now);
+        seen.ends.note(seen.last_exit.as_ref(), now);
         self.nodes.insert(told.node, seen);
         self.regions.channels.insert(told.node, told.channels.clone());
     }
@@ -391,118 +396,8 @@ impl Observed {
         let former = before.map(|seen| (seen.error_since, seen.idle_since)).unwrap_or_default();
         seen.error_since = since(seen.complaint().is_some(), former.0, now);
         seen.idle_since = since(!seen.serves(), former.1, now);
+        seen.ends.note(seen.last_exit.as_ref(), now);
         self.proxies.insert(id, seen);
-    }
-
-    /// Brings the clocks in step with the desired state. Idempotent.
-    pub fn refresh(&mut self, desired: &State, now: Tick) {
-        self.hosts.retain(|name, _| !desired.removed_hosts.contains(name));
-        self.nodes.retain(|id, _| desired.nodes.contains_key(id));
-        self.proxies.retain(|id, _| desired.proxies.contains_key(id));
-        self.shards.retain(|id, _| desired.shards.contains_key(id));
-        self.strays.retain(|id, _| !desired.nodes.contains_key(id));
-        let deleted = desired.recycle_bin.values().flat_map(|gone| &gone.nodes);
-        let deleted: BTreeSet<NodeId> = deleted.map(|node| node.id).collect();
-        self.at_rest.retain(|id, _| deleted.contains(id));
-        self.top_keys.forget(desired, now);
-        for seen in self.nodes.values_mut() {
-            seen.ends.note(seen.last_exit.as_ref(), now);
-        }
-        for seen in self.proxies.values_mut() {
-            seen.ends.note(seen.last_exit.as_ref(), now);
-        }
-        self.drill = desired.drill.as_ref().map(|drill| {
-            self.drill.filter(|(known, _)| *known == drill.id).unwrap_or((drill.id, now))
-        });
-        for shard in desired.shards.values() {
-            let masterless = self.is_masterless(desired, shard, now);
-            let unwilling = self.is_unwilling(desired, shard, now);
-            let (serves, is_closed) = self.look_at_endpoint(desired, shard, now);
-            let seen = self.shards.entry(shard.id).or_default();
-            seen.unserved_since = (!serves).then(|| seen.unserved_since.unwrap_or(now));
-            seen.closed_since = is_closed.then(|| seen.closed_since.unwrap_or(now));
-            seen.masterless_since = masterless.then(|| seen.masterless_since.unwrap_or(now));
-            seen.unwilling_since = unwilling.then(|| seen.unwilling_since.unwrap_or(now));
-            if seen.epoch != shard.epoch {
-                let is_planned = seen.switchover.is_some();
-                seen.replaced_at = if is_planned { seen.replaced_at } else { Some(now) };
-                seen.epoch = shard.epoch;
-            }
-            seen.switched_at =
-                if shard.switchover.is_some() { Some(now) } else { seen.switched_at };
-            seen.switchover = shard.switchover.map(|switchover| {
-                let fencing = switchover.phase != SwitchoverPhase::CatchUp;
-                let is_this =
-                    |known: &(u64, bool, Tick)| (known.0, known.1) == (switchover.id, fencing);
-                seen.switchover.filter(is_this).unwrap_or((switchover.id, fencing, now))
-            });
-            self.note_confirmed(desired, shard, now);
-            let is_led = self.is_led(desired, shard, now);
-            for id in &shard.nodes {
-                // A master follows nobody. If this counted, it would leave the set as soon as it is switched over.
-                let is_follower = is_led && shard.master() != Some(*id);
-                let behind = is_follower && self.why_behind(desired, shard, *id, now).is_some();
-                if let Some(node) = self.nodes.get_mut(id) {
-                    node.behind_since = behind.then(|| node.behind_since.unwrap_or(now));
-                }
-            }
-        }
-        let mut resharding = std::mem::take(&mut self.resharding);
-        resharding.refresh(desired, self, now);
-        self.resharding = resharding;
-        self.stalls = self.stalls.refreshed(desired, self, now);
-        let mut backups = std::mem::take(&mut self.backups);
-        backups.refresh(desired, self, now);
-        self.backups = backups;
-        let mut regions = std::mem::take(&mut self.regions);
-        regions.refresh(desired, self, now);
-        self.regions = regions;
-    }
-
-    /// After a pause of this process: what happened meanwhile was not seen, so no clock may count it.
-    pub fn forgive_pause(&mut self, now: Tick) {
-        for host in self.hosts.values_mut() {
-            host.time = host.time.map(|time| time.plus_ms(now.ms_since(host.at)));
-            host.at = now;
-        }
-        for node in self.nodes.values_mut() {
-            node.at = now;
-            node.behind_since = node.behind_since.map(|_| now);
-            node.error_since = node.error_since.map(|_| now);
-        }
-        for proxy in self.proxies.values_mut() {
-            proxy.idle_since = proxy.idle_since.map(|_| now);
-            proxy.error_since = proxy.error_since.map(|_| now);
-        }
-        for shard in self.shards.values_mut() {
-            shard.unwilling_since = shard.unwilling_since.map(|_| now);
-            shard.unserved_since = shard.unserved_since.map(|_| now);
-            shard.closed_since = shard.closed_since.map(|_| now);
-        }
-        self.resharding.forgive_pause(now);
-        self.regions.forgive_pause();
-        self.stalls = Stalls::default();
-    }
-
-    /// Whether clients are served by the master, and whether nothing but its endpoint keeps it from that. Remembers of the node
-    /// when it could not open it.
-    fn look_at_endpoint(&mut self, desired: &State, shard: &Shard, now: Tick) -> (bool, bool) {
-        let Some(master) = self.live_master(desired, shard, now) else { return (false, false) };
-        let node = master.node;
-        // One that cannot open its new endpoint goes on at the former one, and says why.
-        let is_at_former = master.endpoint_bound && master.error.is_some();
-        let serves = is_at_former || self.is_open(desired, master);
-        let is_closed = !serves
-            && !master.endpoint_bound
-            && master.error.is_some()
-            && master.phase == NodePhase::Ready
-            && master.lease_ms_left.is_some_and(|ms| ms > 0);
-        if (serves || is_closed)
-            && let Some(seen) = self.nodes.get_mut(&node)
-        {
-            seen.closed_at = is_closed.then_some(now);
-        }
-        (serves, is_closed)
     }
 
     /// The virtual IP that the node has while it is master, and the virtual IPs that the node's host reports.
@@ -528,22 +423,6 @@ impl Observed {
     pub fn was_closed(&self, id: NodeId, now: Tick) -> bool {
         let closed_at = self.nodes.get(&id).and_then(|seen| seen.closed_at);
         closed_at.is_some_and(|at| now.ms_since(at) < CLOSED_AGAIN_MS)
-    }
-
-    /// No process can be acting as master: proven, not supposed.
-    fn is_masterless(&self, desired: &State, shard: &Shard, now: Tick) -> bool {
-        let Some((node, process)) = shard.mastership.holder() else { return true };
-        let is_ending = matches!(shard.mastership, Mastership::Ending { .. });
-        let lease_is_over = || self.leases.have_ended(shard.id, desired.timing.lease_ms, now);
-        self.nodes.get(&node).is_some_and(|seen| seen.process.proves_death_of(process))
-            || (is_ending && lease_is_over())
-    }
-
-    /// The master's process answers and complains, and is not master.
-    fn is_unwilling(&self, desired: &State, shard: &Shard, now: Tick) -> bool {
-        let Some(node) = shard.master() else { return false };
-        let state = self.live_state(desired, node, now);
-        state.is_some_and(|state| state.role != NodeRole::Master && state.error.is_some())
     }
 
     /// Whether it is certain that no process of a node in the recycle bin runs.
