@@ -84,7 +84,9 @@ impl Row<'_> {
         let setups = 0..self.figures.len();
         cells.extend(setups.map(|at| self.median(at).map(rounded).unwrap_or_default()));
         if self.figures.len() > 1 {
-            let ratio = self.ratio_to_best().filter(|ratio| ratio.is_finite());
+            // A ratio to a figure that is shown as zero is noise.
+            let has_zero = cells[1..self.figures.len()].contains(&rounded(0.0));
+            let ratio = self.ratio_to_best().filter(|ratio| ratio.is_finite() && !has_zero);
             cells.push(ratio.map(|ratio| format!("{ratio:.2}")).unwrap_or_default());
         }
         cells.extend(last_cell);
@@ -204,7 +206,7 @@ fn median(values: impl IntoIterator<Item = f64>) -> f64 {
 /// Formats a value with three significant digits, or with all digits before the decimal point if those are more.
 fn rounded(value: f64) -> String {
     let decimals = [99.95, 9.995, 0.1].iter().filter(|limit| value.abs() < **limit).count();
-    format!("{value:.decimals$}")
+    format!("{value:.decimals$}").replace("-0.000", "0.000")
 }
 
 /// Prints the skipped cases and the missed goals. Fails if a case has failed, or if a bound does not hold.
