@@ -92,6 +92,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         "control",
         &[
             "base",
+            "machine",
             "protocol",
             "wire",
             "catalog",
@@ -146,6 +147,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("operator", &["base", "api"]),
+    ("fleet", &["base", "api"]),
     ("testkit", &["base", "net", "wire", "catalog", "binlog", "trust"]),
     ("workspace-hack", &[]),
 ];

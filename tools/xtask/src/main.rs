@@ -9,6 +9,7 @@ mod compat;
 mod crash_states;
 mod crashes;
 mod cuts;
+mod fleet;
 mod follow;
 mod instructions;
 mod measure;
@@ -36,6 +37,7 @@ enum Task {
     CrashStates(crash_states::Options),
     Crashes(crashes::Options),
     Cuts(cuts::Options),
+    Fleet(fleet::Options),
     Follow(follow::Options),
     Instructions(instructions::Options),
     #[command(name = awake::TASK, hide = true)]
@@ -61,6 +63,7 @@ fn main() -> ExitCode {
         Task::CrashStates(options) => crash_states::run(options),
         Task::Crashes(options) => crashes::run(root, options),
         Task::Cuts(options) => cuts::run(root, options),
+        Task::Fleet(options) => fleet::run(root, options),
         Task::Follow(options) => follow::run(root, options),
         Task::Instructions(options) => instructions::run(root, options),
         Task::KeepAwake => awake::run(),
@@ -108,6 +111,7 @@ mod tests {
             "crash-states",
             "crashes",
             "cuts",
+            "fleet --hosts 100",
             "instructions",
             "storm",
         ] {

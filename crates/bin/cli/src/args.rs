@@ -39,8 +39,8 @@ pub(crate) use drill::Drill;
 pub(crate) use health::Health;
 pub(crate) use host::{Host, HostCommand, RunHost};
 pub(crate) use instance::{
-    CloneInstance, Create, Cutover, Delete, Erase, Failover, Instance, NewInstance, Scale, Set,
-    TopKeys, Undelete, User, Verify, vip_bind,
+    Autoscale, CloneInstance, Create, Cutover, Delete, Erase, Failover, Instance, NewInstance,
+    Scale, Set, TopKeys, Undelete, User, Verify, vip_bind,
 };
 pub(crate) use log::{Dump, DumpFormat, Log, Prune};
 pub(crate) use log_point::LogPoint;

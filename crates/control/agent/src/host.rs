@@ -36,6 +36,7 @@ use crate::basics::drill::Drills;
 use crate::basics::machine_id::machine_id;
 use crate::basics::ports::Ports;
 use crate::basics::task::{OwnTask, tell};
+use crate::control::held::HeldOrders;
 use crate::control::idle::Idleness;
 use crate::control::orders::{self, ORDERS_FILE};
 use crate::control::reports::Questions;
@@ -63,8 +64,6 @@ const PACE: Duration = Duration::from_millis(10);
 const NONCES_MAX: Duration = Duration::from_millis(50);
 /// Pause after a report that nobody took.
 const RETRY: Duration = Duration::from_millis(100);
-/// The config server parks a report for up to 400 ms; an answer that has not begun this much later is not coming.
-const SYNC_DEADLINE: Duration = Duration::from_secs(2);
 
 /// How long the masters of a host that stops may take to move.
 const HANDOVER_MAX: Duration = Duration::from_secs(6);
@@ -253,6 +252,7 @@ struct Keepers {
     observers: Observers,
     upgrader: Option<Upgrader>,
     questions: Questions<Answer>,
+    held: HeldOrders,
     idleness: Idleness,
     /// When the config servers last gave orders.
     heard: Tick,
@@ -330,6 +330,7 @@ impl Keepers {
             upgrader: options.programs.clone().map(|it| Upgrader::begin(it, Arc::clone(&host))),
             host,
             questions: Questions::new(),
+            held: HeldOrders::default(),
             idleness: Idleness::default(),
             heard: Tick(0),
             is_removed: false,
@@ -511,18 +512,9 @@ impl Keepers {
         let running = self.running(&report);
         report.program = self.upgrader.as_ref().map(|it| it.report(&running.processes));
         self.observers.tell(Some(running));
-        let asking = Arc::clone(client);
         let is_renewal = self.draining == Draining::No && self.idleness.judge(&mut report);
         let nonces = report.renewal().nonces;
-        let asked = async move {
-            match is_renewal {
-                true => asking.renew_within(&report, SYNC_DEADLINE).await,
-                false => {
-                    Ok(Renewed::Orders(Box::new(asking.sync_within(&report, SYNC_DEADLINE).await?)))
-                }
-            }
-        };
-        self.questions.ask(self.seq, asked);
+        self.questions.ask(self.seq, self.held.send(Arc::clone(client), report, is_renewal));
         nonces
     }
 
@@ -652,8 +644,10 @@ impl Keepers {
             routes: self.orders.as_ref().map(orders::kept_routes).unwrap_or_default(),
             held_routes: self.orders.as_ref().map(orders::route_versions).unwrap_or_default(),
             held_access: self.access.versions(),
+            held_nodes: None,
             program: None,
             is_idle: false,
+            kept_instances: Some(self.kept_writes.instances.clone()),
         }
     }
 
@@ -708,6 +702,7 @@ impl Keepers {
             upgrader.receive(orders.program.clone());
         }
         self.kept_writes.tidy(&orders, unix_ms());
+        self.host.board.report_every(orders.metrics_seconds);
         let is_new = orders.revision > held;
         let held_servers = self.orders.as_ref().map(|orders| &orders.config_servers);
         if is_new || held_servers != Some(&orders.config_servers) {

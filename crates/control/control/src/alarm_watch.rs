@@ -38,16 +38,19 @@ pub(crate) async fn run(controller: Arc<Controller>, metrics: Arc<Metrics>, prob
     }
 }
 
-async fn watch(controller: &Controller, metrics: &Metrics) {
+async fn watch(controller: &Controller, metrics: &Arc<Metrics>) {
     let mut looks = tokio::time::interval(LOOK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut leading, mut outage) = (None, Outage::default());
-    loop {
+    for second in 0_u64.. {
         looks.tick().await;
         let gap = outage.check(controller, has_leader(&controller.consensus).await);
         // A server that has given up evaluates no rules: the servers that replace it raise the alarms.
         let change = match controller.given_up() {
-            None => look(controller, metrics, &mut leading, gap),
+            None if second.is_multiple_of(controller.pace().alarm_seconds()) => {
+                look(controller, metrics, &mut leading, gap).await
+            }
+            None => controller.with(|_, _, _| None),
             Some(_) => return,
         };
         let Ok(change) = change else {
@@ -65,31 +68,27 @@ async fn watch(controller: &Controller, metrics: &Metrics) {
 }
 
 /// The alarms that were raised or ended since the last evaluation. Fails if this server does not lead.
-fn look(
+async fn look(
     controller: &Controller,
-    metrics: &Metrics,
+    metrics: &Arc<Metrics>,
     leading: &mut Option<Leading>,
     gap: Option<Gap>,
 ) -> Result<Option<AlarmChange>, ApiError> {
-    let servers = controller.servers();
-    let latest = metrics.latest_for_alarms();
-    controller.with(|desired, observed, now| {
+    controller.with(|_, _, _| ())?;
+    let (servers, metrics, known) = (controller.servers(), Arc::clone(metrics), leading.take());
+    let latest = controller.pace().aside(move || metrics.latest_for_alarms()).await;
+    let looked = controller.survey(move |desired, observed, now| {
         let since = observed.leading_since;
-        let known = leading.take().filter(|known| known.since == since);
         let begin = || Leading { since, watch: Watch::new(now), dispatcher: Dispatcher::default() };
-        let known = leading.insert(known.unwrap_or_else(begin));
-        let (status, at) = (status(desired, observed, now), clock::unix_ms());
-        known.watch.look(&Facts {
-            desired,
-            observed,
-            status: &status,
-            servers: &servers,
-            latest: &latest,
-            gap,
-            now,
-            at,
-        })
-    })
+        let mut known = known.filter(|known| known.since == since).unwrap_or_else(begin);
+        let (status, at) = (&status(desired, observed, now), clock::unix_ms());
+        let facts =
+            Facts { desired, observed, status, servers: &servers, latest: &latest, gap, now, at };
+        (known.watch.look(&facts), known)
+    });
+    let (change, known) = looked.await?;
+    *leading = Some(known);
+    Ok(change)
 }
 
 /// Whether a majority has a leader, as far as this server knows. An isolated leader still claims to lead, so it must confirm.

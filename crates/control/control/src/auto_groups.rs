@@ -24,7 +24,7 @@ pub(crate) async fn run(controller: Arc<Controller>, metrics: Arc<Metrics>, brow
     loop {
         looks.tick().await;
         let mut tasks = Vec::new();
-        for facts in all_facts(&controller, &metrics) {
+        for facts in all_facts(&controller, &metrics).await {
             let mut watch: Watch = watches.remove(&facts.name).unwrap_or_default();
             let (controller, browser) = (&controller, &browser);
             tasks.push(async move {
@@ -41,18 +41,19 @@ pub(crate) async fn run(controller: Arc<Controller>, metrics: Arc<Metrics>, brow
 }
 
 /// Empty if this server does not lead.
-fn all_facts(controller: &Controller, metrics: &Metrics) -> Vec<Facts> {
+async fn all_facts(controller: &Controller, metrics: &Arc<Metrics>) -> Vec<Facts> {
     let is_needed =
         controller.with(|state, _, _| state.instances.values().any(|it| Facts::concern(state, it)));
     if !is_needed.unwrap_or(false) || controller.given_up().is_some() {
         return Vec::new();
     }
-    let latest = metrics.latest_for_alarms();
-    let facts = controller.with(|state, observed, now| {
+    let metrics = Arc::clone(metrics);
+    let latest = controller.pace().aside(move || metrics.latest_for_alarms()).await;
+    let facts = controller.survey(move |state, observed, now| {
         let instances = state.instances.values().filter(|it| Facts::concern(state, it));
-        Vec::from_iter(instances.map(|it| Facts::of((state, &*observed, now), &latest, it)))
+        Vec::from_iter(instances.map(|it| Facts::of((state, observed, now), &latest, it)))
     });
-    facts.unwrap_or_default()
+    facts.await.unwrap_or_default()
 }
 
 async fn next_command(watch: &mut Watch, facts: &Facts, browser: &Arc<Browser>) -> Option<Command> {

@@ -14,7 +14,7 @@ use futures_util::stream::FuturesUnordered;
 use planner::mastership::confirmed::Confirmed;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::consensus::{GroupId, ServerId};
 use crate::controller::Controller;
@@ -22,7 +22,6 @@ use crate::controller::Controller;
 /// The name of the message between config servers.
 pub(crate) const MESSAGE: &str = "confirmed";
 const FILE: &str = "confirmed.json";
-const SEND_EVERY: Duration = Duration::from_millis(200);
 /// The pause after each write of the file.
 const SAVE_PAUSE: Duration = Duration::from_secs(1);
 /// A stop does not wait longer than this for a write of the file.
@@ -86,11 +85,10 @@ async fn send(controller: &Controller, newest: watch::Sender<Confirmed>) {
     // By server: the term and the positions of the last exchange. `None`: an exchange is under way.
     let mut sent: BTreeMap<ServerId, Option<(u64, Confirmed)>> = BTreeMap::new();
     let mut exchanges = FuturesUnordered::new();
-    let mut ticks = interval(SEND_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut due = Instant::now();
     loop {
         tokio::select! {
-            _ = ticks.tick() => {}
+            () = sleep_until(due) => due = Instant::now() + controller.pace().confirmed(),
             Some((id, outcome)) = exchanges.next() => {
                 match outcome {
                     Some(outcome) => sent.insert(id, Some(outcome)),

@@ -34,7 +34,8 @@ pub(crate) async fn run(controller: &Controller) {
         let wanted = controller.with(|desired, observed, now| {
             let wanted = addresses(desired, observed, now);
             observed.answers.retain(|address, _| wanted.contains(address));
-            let internal = desired.nodes.values().filter_map(|node| node.address.as_ref());
+            let nodes = desired.nodes.values().take_while(|_| !wanted.is_empty());
+            let internal = nodes.filter_map(|node| node.address.as_ref());
             let internal: BTreeSet<&String> = internal.collect();
             wanted.into_iter().map(|address| (internal.contains(&address), address)).collect()
         });

@@ -20,7 +20,7 @@ use crate::consensus::{Consensus, Identity, Members, OpenError};
 use crate::controller::Controller;
 use crate::directory::{Directory, DirectoryError};
 use crate::metrics::Metrics;
-use crate::operations::{sharing, supervisor, upgrade};
+use crate::operations::{autoscaling, sharing, supervisor, upgrade};
 use crate::options::{Options, StartError};
 use crate::peers::Peers;
 use crate::records::Records;
@@ -72,6 +72,7 @@ fn spawn_tasks(
         tokio::spawn(Arc::clone(&services.records).run(controller(), peers())),
         tokio::spawn(alarm_watch::run(controller(), metrics(), options.probes)),
         tokio::spawn(auto_groups::run(controller(), metrics(), Arc::clone(browser))),
+        tokio::spawn(autoscaling::run(controller(), metrics(), Arc::clone(browser))),
         tokio::spawn(discovery::serve(for_discovery, cluster, options.sentinel.clone())),
         tokio::spawn(servers::tend(controller(), options.sentinel.addresses.clone())),
         tokio::spawn(rediscovery::run(controller(), cluster, options.secret.clone(), peers())),

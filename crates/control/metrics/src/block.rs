@@ -8,6 +8,7 @@
 //! how much the highest of what a mean was made of exceeds it.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
@@ -46,14 +47,25 @@ impl Block {
         self.columns.get(&key).map(|column| &**column)
     }
 
-    /// Replaces a row. Numbers that are left out are 0.
-    pub(crate) fn put(&mut self, row: usize, numbers: impl Iterator<Item = (Key, u64)>) {
-        if self.known & (1 << row) != 0 {
-            self.columns.values_mut().for_each(|column| column[row] = 0);
+    /// Replaces rows. A sum is divided among them, and a mean is repeated. Numbers that are left out are 0.
+    pub(crate) fn put(
+        &mut self,
+        rows: Range<usize>,
+        numbers: impl Iterator<Item = (Key, u64)>,
+        rule: impl Fn(Key) -> Option<Rule>,
+    ) {
+        let (bits, count) = (rows.clone().fold(0, |bits, row| bits | 1 << row), rows.len() as u64);
+        if self.known & bits != 0 {
+            self.columns.values_mut().for_each(|column| column[rows.clone()].fill(0));
         }
-        self.known |= 1 << row;
-        for (key, number) in numbers {
-            self.set(row, key, number);
+        self.known |= bits;
+        for (key, number) in numbers.filter(|(_, number)| *number != 0) {
+            let is_sum = count > 1 && rule(key) == Some(Rule::Sum);
+            let column = self.columns.entry(key).or_insert_with(|| Box::new(NOTHING));
+            for (at, cell) in (0..).zip(&mut column[rows.clone()]) {
+                *cell =
+                    if is_sum { number / count + u64::from(at < number % count) } else { number };
+            }
         }
     }
 
@@ -231,7 +243,7 @@ mod tests {
             let mut block = Block::default();
             for row in (0..ROWS).filter(|_| random.chance(80)).collect::<Vec<_>>() {
                 let numbers = (0..20).map(|key| (key * 3, random.next_u64() >> 50));
-                block.put(row, numbers.collect::<Vec<_>>().into_iter());
+                block.put(row..row + 1, numbers.collect::<Vec<_>>().into_iter(), |_| None);
             }
             assert_eq!(unpacked(&block), block);
         }
@@ -240,8 +252,8 @@ mod tests {
     #[test]
     fn a_row_can_be_put_again() {
         let mut block = Block::default();
-        block.put(3, [(2, 7), (4, 8)].into_iter());
-        block.put(3, [(4, 9)].into_iter());
+        block.put(3..4, [(2, 7), (4, 8)].into_iter(), |_| None);
+        block.put(3..4, [(4, 9)].into_iter(), |_| None);
         let numbers = |key| block.column(key).map(|column| column[3]);
         assert_eq!((numbers(2), numbers(4), numbers(6)), (Some(0), Some(9), None));
         assert_eq!(block.rows().collect::<Vec<_>>(), [3]);
@@ -253,7 +265,7 @@ mod tests {
         let mut block = Block::default();
         for row in 0..ROWS {
             let numbers: Vec<_> = (0..500).map(|key| (key, random.next_u64() / 2 + 1)).collect();
-            block.put(row, numbers.into_iter());
+            block.put(row..row + 1, numbers.into_iter(), |_| None);
         }
         let found = unpacked(&block);
         assert_eq!(found.column(0), block.column(0));
@@ -264,11 +276,15 @@ mod tests {
     fn longer_steps_have_sums_and_means() {
         let mut fine = Block::default();
         for row in 0..20 {
-            fine.put(row, [(2, 5), (100, if row == 7 { 110 } else { 10 })].into_iter());
+            fine.put(
+                row..row + 1,
+                [(2, 5), (100, if row == 7 { 110 } else { 10 })].into_iter(),
+                |_| None,
+            );
         }
         // Half of a step is missing.
         for row in 20..25 {
-            fine.put(row, [(2, 4), (100, UNKNOWN)].into_iter());
+            fine.put(row..row + 1, [(2, 4), (100, UNKNOWN)].into_iter(), |_| None);
         }
         let mut coarse = Block::default();
         coarse.take_in(&fine, 6, 10, rule);
@@ -291,7 +307,8 @@ mod tests {
         let mut random = Random::new(3);
         let mut block = Block::default();
         for row in 0..ROWS {
-            block.put(row, (0..20).map(|key| (key, u64::from(key) * row as u64)));
+            block
+                .put(row..row + 1, (0..20).map(|key| (key, u64::from(key) * row as u64)), |_| None);
         }
         let bytes = block.pack("node-1");
         let mut opened = 0;
@@ -304,5 +321,16 @@ mod tests {
             opened += usize::from(packed.and_then(|packed| packed.unpack(|_| true)).is_some());
         }
         assert!(opened > 0 && opened < 20_000, "{opened} could be read");
+    }
+
+    #[test]
+    fn a_row_of_several_seconds_keeps_its_sums_and_its_means() {
+        let mut block = Block::default();
+        let rule = |key| Some(if key == 2 { Rule::Sum } else { Rule::Mean });
+        block.put(5..10, [(2, 7), (4, 7)].into_iter(), rule);
+        assert_eq!(Vec::from_iter(block.rows()), [5, 6, 7, 8, 9]);
+        let cells = |key| block.column(key).map(|column| column[4..11].to_vec());
+        assert_eq!(cells(2), Some(vec![0, 2, 2, 1, 1, 1, 0]));
+        assert_eq!(cells(4), Some(vec![0, 7, 7, 7, 7, 7, 0]));
     }
 }

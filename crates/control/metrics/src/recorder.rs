@@ -22,7 +22,7 @@ use crate::names::{Name, Names, Rule};
 use crate::scale::{SCALES, Scale};
 use crate::segment::{Chunk, Segment, hash};
 
-/// Subjects that are kept at a time; rows of more are left out.
+/// Subjects that are kept at a time; rows of more are left out. Nodes and proxies come last, because callers give rows by name.
 const SUBJECTS_COUNT_MAX: usize = 8192;
 /// The newest segments of each step length: longer steps are still to be made of them.
 const SEGMENTS_MIN: usize = 2;
@@ -193,9 +193,19 @@ impl Recorder {
         second: u64,
         rows: impl IntoIterator<Item = (&'a str, &'a [u64])>,
     ) -> io::Result<()> {
-        let minute = SCALES[0].start(second);
+        self.add_step(second..second + 1, rows)
+    }
+
+    /// As [`Recorder::add`], for rows that cover several seconds of one minute. An increase is spread evenly over these seconds.
+    pub fn add_step<'a>(
+        &mut self,
+        seconds: Range<u64>,
+        rows: impl IntoIterator<Item = (&'a str, &'a [u64])>,
+    ) -> io::Result<()> {
+        let minute = SCALES[0].start(seconds.start);
         let written = if self.minute == Some(minute) { Ok(()) } else { self.begin(minute) };
-        let row = usize::try_from(second - minute).expect("below 60");
+        let [first, end] =
+            [seconds.start, seconds.end].map(|it| usize::try_from(it - minute).expect("a minute"));
         for (subject, numbers) in rows {
             let is_full = self.blocks.len() >= SUBJECTS_COUNT_MAX;
             let block = match self.blocks.get_mut(subject) {
@@ -207,7 +217,8 @@ impl Recorder {
                     self.blocks.entry(subject.to_owned()).or_default()
                 }
             };
-            block.put(row, self.names.keys().iter().copied().zip(numbers.iter().copied()));
+            let numbers = self.names.keys().iter().copied().zip(numbers.iter().copied());
+            block.put(first..end, numbers, |key| self.names.rule(key));
         }
         written
     }

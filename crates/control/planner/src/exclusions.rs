@@ -12,8 +12,8 @@ use protocol::parameters::{CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER};
 use crate::edition::model::Conversion;
 use crate::state::{Instance, Rejected, State};
 use Feature::{
-    AutoGroups, Cache, EditionChange, Import, KeyGroups, Loading, Migration, Regions, ReplicaReads,
-    RestoreInPlace, Scaling, Transactions, Upgrade,
+    AutoGroups, Autoscaling, Cache, EditionChange, Import, KeyGroups, Loading, Migration, Regions,
+    ReplicaReads, RestoreInPlace, Scaling, Transactions, Upgrade,
 };
 use Rule::{Disables, Excludes, Refuses, Works};
 
@@ -36,6 +36,7 @@ pub enum Feature {
     Scaling,
     EditionChange,
     Upgrade,
+    Autoscaling,
 }
 
 /// How the first feature of a row acts on the second.
@@ -79,10 +80,15 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (KeyGroups, Works, AutoGroups, "an automatic group gives way to a pattern that overlaps it, or that needs its place"),
     (Scaling, Works, AutoGroups, "groups form afterwards"),
     (Upgrade, Works, AutoGroups, "groups form after its finish"),
+    (EditionChange, Works, Autoscaling, "autoscaling waits. Without proxies, only `maxmemory` changes"),
+    (RestoreInPlace, Works, Autoscaling, "autoscaling waits, and goes on with the restored data"),
+    (Import, Works, Autoscaling, "autoscaling waits for the cutover"),
+    (Migration, Works, Autoscaling, "the instance grows, and does not shrink"),
+    (Upgrade, Works, Autoscaling, "autoscaling waits while processes restart"),
 ];
 
 impl Feature {
-    pub const ALL: [Feature; 13] = [
+    pub const ALL: [Feature; 14] = [
         Regions,
         Transactions,
         KeyGroups,
@@ -96,6 +102,7 @@ impl Feature {
         Scaling,
         EditionChange,
         Upgrade,
+        Autoscaling,
     ];
 
     pub fn name(self) -> &'static str {
@@ -113,6 +120,7 @@ impl Feature {
             Scaling => "a scaling of shards",
             EditionChange => "a change of edition",
             Upgrade => "an upgrade",
+            Autoscaling => "autoscaling",
         }
     }
 
@@ -146,6 +154,7 @@ impl State {
                 self.conversions.get(name).is_some_and(|it| *it != Conversion::HadProxies)
             }
             Upgrade => self.upgrades.open.is_some(),
+            Autoscaling => instance.autoscaling.is_some(),
         }
     }
 
@@ -214,6 +223,9 @@ impl State {
                 (format!("has {}", feature.name()), "Unset that first".to_owned())
             }
             Loading | RestoreInPlace => ("is being restored".to_owned(), wait),
+            Autoscaling => {
+                ("has autoscaling".to_owned(), run(format!("instance autoscale {name} --off")))
+            }
             Scaling => ("is being scaled".to_owned(), wait),
             EditionChange => ("is changing its edition".to_owned(), wait),
             Upgrade => ("is being upgraded".to_owned(), run("upgrade finish".to_owned())),

@@ -1,21 +1,74 @@
 //! Turns the desired state into the orders for one host. Pure: orders depend on nothing but the state, so that
-//! equal revisions mean equal orders. The slot maps that belong to them are made in [`routes`](crate::resharding::routes).
+//! equal revisions mean equal orders. The [`answer`] to a report adds the parts that follow from the reports.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use api::{
-    ArchivePlace, HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role, Seed,
-    TrustOrder,
+    ArchivePlace, HostOrders, HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role,
+    Seed, TrustOrder,
 };
-use base::NodeId;
+use base::{NodeId, Tick};
 use protocol::parameters::capability_of;
 
+use crate::drills::ServerSockets;
 use crate::edition::model::Conversion;
+use crate::global::kept_log;
+use crate::mastership::routed;
 use crate::mastership::switchover::fence_timeout_ms;
+use crate::observed::Observed;
 use crate::placement::model::Proxy;
 use crate::state::{Instance, Mastership, Node, Shard, State, SwitchoverPhase};
-use crate::{backups, migration, resharding};
+use crate::upgrades::model::Service;
+use crate::{access, backups, drills, migration, resharding, upgrades};
+
+const NAMES_COUNT_MAX: usize = 64;
+
+/// The answer to a report, without the fields that only the config server knows: its secret, its peers and the leases.
+/// `nodes`: the result of [`known_to`] for this state.
+pub fn answer(
+    desired: &State,
+    observed: &mut Observed,
+    (report, nodes): (&HostReport, &[NodeOrder]),
+    servers: &ServerSockets,
+    now: Tick,
+) -> HostOrders {
+    let host = &report.host;
+    let maps = observed.slot_maps.for_agent(desired, host, &report.held_routes);
+    let access = access::for_agent(desired, host, &report.held_access);
+    let nodes = nodes.iter().cloned().map(|order| {
+        let order = backups::with_wait(observed, backups::with_cut(desired, observed, order), now);
+        let order = backups::with_protection(desired, observed, order);
+        kept_log::with_confirmation(desired, observed, order, now)
+    });
+    HostOrders {
+        nodes: nodes.chain(removals(desired, report)).collect(),
+        proxies: proxy_orders(desired, host),
+        address: desired.hosts.get(host).and_then(|host| host.place.address),
+        routed: routed::addresses(desired, host),
+        proxy_vips: routed::proxy_vips(desired, host),
+        routes: maps.new,
+        same_routes: maps.same,
+        access: access.new,
+        same_access: access.same,
+        drill: drills::order(desired, observed, host, servers, now),
+        top_keys: observed.top_keys.wanted(desired, host),
+        unknown_nodes: desired.unknown_nodes,
+        unsure: desired.unsure.clone(),
+        gone_instances: gone_instances(desired, report.kept_instances.iter().flatten()),
+        instances: if report.kept_instances.is_none() { instance_names(desired) } else { None },
+        capabilities: desired.capabilities.common,
+        program: upgrades::plan::order(desired, &Service::Agent(host.clone())),
+        jobs: observed.work.tasks_of(host),
+        archived: backups::needs(desired, observed, host),
+        ..HostOrders::new(report.cluster, desired.revision)
+    }
+}
+
+/// The [`orders`] for the reporting host, as far as its agent knows their parameters.
+pub fn known_to(desired: &State, report: &HostReport) -> Vec<NodeOrder> {
+    orders(desired, &report.host).into_iter().map(|it| for_agent(it, &report.agent)).collect()
+}
 
 /// The orders for all nodes of a host, by node.
 pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
@@ -179,11 +232,21 @@ pub fn removals(desired: &State, report: &HostReport) -> Vec<NodeOrder> {
     report.nodes.iter().filter(is_left).map(removed).collect()
 }
 
-/// The instances whose data hosts may keep.
-pub fn instance_names(desired: &State) -> BTreeSet<String> {
+/// The names among `kept` that no instance has, not even in the recycle bin.
+fn gone_instances<'a>(desired: &State, kept: impl Iterator<Item = &'a String>) -> BTreeSet<String> {
+    let is_gone = |name: &&String| {
+        desired.instances.get(*name).is_none_or(|instance| instance.deleting)
+            && desired.recycle_bin.values().all(|gone| gone.instance.name != **name)
+    };
+    kept.filter(is_gone).cloned().collect()
+}
+
+/// The instances whose data hosts may keep, for an older agent. `None`: the list is too long for each answer.
+fn instance_names(desired: &State) -> Option<BTreeSet<String>> {
     let living = desired.instances.values().filter(|instance| !instance.deleting);
     let deleted = desired.recycle_bin.values().map(|gone| &gone.instance);
-    living.chain(deleted).map(|instance| instance.name.clone()).collect()
+    let is_short = desired.instances.len() + desired.recycle_bin.len() <= NAMES_COUNT_MAX;
+    is_short.then(|| living.chain(deleted).map(|instance| instance.name.clone()).collect())
 }
 
 /// By whom the processes of all hosts know each other; `None` until that is decided.

@@ -4,7 +4,7 @@
 //! | function | decides | costs |
 //! |---|---|---|
 //! | [`decide_urgent`] | masters, in-sync sets and slot moves of some shards | these shards |
-//! | [`decide`] | the same for all shards, and everything else | the whole cluster |
+//! | [`sweep`] | the same for all shards, and everything else | the whole cluster |
 //!
 //! Every command carries the epoch for which it was made, so a plan that comes too late changes nothing.
 
@@ -21,12 +21,13 @@ use crate::mastership::preference;
 use crate::observed::Observed;
 use crate::placement::facts::note_facts;
 use crate::placement::ledger::Ledger;
-use crate::placement::{proxies, refill, relocation};
+use crate::placement::model::PlacementChange;
+use crate::placement::{proxies, rebalance, relocation};
 use crate::restore::{lost, recovery, recycle_bin};
 use crate::state::{Command, Shard, State};
 use crate::{backups, capabilities, drills, edition, global, resharding};
 
-/// The next commands for these shards that clients may be waiting for. [`decide`] returns the same commands, among others.
+/// The next commands for these shards that clients may be waiting for. A [`sweep`] finds the same commands.
 pub fn decide_urgent(
     desired: &State,
     observed: &Observed,
@@ -43,9 +44,80 @@ pub fn decide_urgent(
     plan
 }
 
-/// The next commands, in order.
+/// The decisions for the whole cluster.
+#[derive(Debug, Default)]
+pub struct Sweep {
+    /// The commands that [`decide_urgent`] returns for `urgent_shards`.
+    pub urgent: Vec<Command>,
+    pub urgent_shards: BTreeSet<ShardId>,
+    /// All other commands. They come after the urgent commands.
+    pub rest: Vec<Command>,
+}
+
+/// All commands of a [`sweep`], in order.
 pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
-    let mut plan = Vec::new();
+    let Sweep { urgent, rest, .. } = sweep(desired, observed, now);
+    [urgent, rest].concat()
+}
+
+/// Whether a command of [`Sweep::rest`] has counted the copies of a shard that has changed since. `then`: the state of the sweep.
+pub fn is_outdated(command: &Command, then: &State, desired: &State) -> bool {
+    match command {
+        Command::AddNode { shard, .. }
+        | Command::PlaceNode { shard, .. }
+        | Command::RetireNode { shard, .. }
+        | Command::StartSwitchover { shard, .. }
+        | Command::ChangePlacement(PlacementChange::Move { shard, .. }) => {
+            then.shards.get(shard) != desired.shards.get(shard)
+        }
+        _ => false,
+    }
+}
+
+pub fn sweep(desired: &State, observed: &Observed, now: Tick) -> Sweep {
+    let mut sweep = Sweep::default();
+    move_slots(desired, observed, now, &mut sweep.urgent);
+    let scaled = desired.scalings.keys().filter(|_| !sweep.urgent.is_empty());
+    sweep
+        .urgent_shards
+        .extend(scaled.filter_map(|name| desired.instances.get(name)?.shards.first()));
+    let mut calm = Vec::new();
+    for shard in desired.shards.values() {
+        let planned = sweep.urgent.len();
+        calm.extend(
+            tend_shard(desired, observed, shard, now, &mut sweep.urgent).map(|it| (shard, it)),
+        );
+        sweep.urgent_shards.extend((sweep.urgent.len() > planned).then_some(shard.id));
+    }
+    // Copies are scarce, so the shard with the fewest complete copies gets the first.
+    calm.sort_by_key(|(shard, _)| shard.in_sync.len());
+    let (plan, mut ledger) = (&mut sweep.rest, Ledger::new(desired, observed, now));
+    for (shard, Calm { set_changes }) in calm {
+        // Do not retire a node while this plan changes the in-sync set: relocation would count copies in the outdated set.
+        let is_early = |it: &Command| set_changes && matches!(it, Command::RetireNode { .. });
+        let step = relocation::step(desired, observed, shard, &mut ledger, now);
+        plan.extend(step.filter(|step| !is_early(step)));
+    }
+    plan.extend(rebalance::step(desired, observed, &mut ledger, now));
+    tend_cluster(desired, observed, now, plan);
+    for plan in [&mut sweep.urgent, plan] {
+        plan.retain(|command| !takeover::drops_writes(desired, observed, command, now));
+    }
+    if sweep.urgent.is_empty() && sweep.rest.is_empty() {
+        sweep.rest.extend(rebalance::refill(desired, observed, &mut ledger, now));
+        let is_moving =
+            matches!(sweep.rest[..], [Command::ChangePlacement(PlacementChange::Move { .. })]);
+        sweep.rest.extend(if is_moving {
+            None
+        } else {
+            preference::spread(desired, observed, now)
+        });
+    }
+    sweep
+}
+
+/// Adds the commands of all features that do not look after single shards.
+fn tend_cluster(desired: &State, observed: &Observed, now: Tick, plan: &mut Vec<Command>) {
     for (host, seen) in &observed.hosts {
         let place = || seen.place.clone();
         match desired.hosts.get(host) {
@@ -57,16 +129,6 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
         }
     }
     plan.extend(rotation::advance(desired, observed, now));
-    move_slots(desired, observed, now, &mut plan);
-    let mut ledger = Ledger::new(desired, observed, now);
-    for shard in desired.shards.values() {
-        if let Some(Calm { set_changes }) = tend_shard(desired, observed, shard, now, &mut plan) {
-            // Do not retire a node while this plan changes the in-sync set: relocation would count copies in the outdated set.
-            let is_early = |it: &Command| set_changes && matches!(it, Command::RetireNode { .. });
-            let step = relocation::step(desired, observed, shard, &mut ledger, now);
-            plan.extend(step.filter(|step| !is_early(step)));
-        }
-    }
     plan.extend(lost::step(desired, observed, now));
     plan.extend(relocation::forget(desired, observed));
     plan.extend(proxies::step(desired, observed, now));
@@ -87,12 +149,6 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
             plan.push(Command::PurgeInstance { name: instance.name.clone() });
         }
     }
-    plan.retain(|command| !takeover::drops_writes(desired, observed, command, now));
-    if plan.is_empty() {
-        let next = refill::step(desired, observed, now);
-        plan.extend(next.or_else(|| preference::spread(desired, observed, now)));
-    }
-    plan
 }
 
 /// Comes before masters change: the slots that a master has given up to its fence are complete, whether that master lives or not.

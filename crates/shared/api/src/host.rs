@@ -1,8 +1,8 @@
 //! The conversation between an agent and the config server: `POST /v1/hosts/{host}/sync`, report in, orders
 //! out. Both are whole pictures, not changes: any message may be lost.
 //!
-//! The answer waits for up to 100 ms while the state is still that of the report's `revision`. If the report changes something, the answer comes
-//! when the change is committed.
+//! The answer waits for up to 100 ms (in a fleet, 500 ms) while the host has no newer orders than the report's `revision`. If the report changes
+//! something, the answer comes when the change is committed.
 //!
 //! An idle host sends a short [`Renewal`] instead of an unchanged report, and that answer waits for up to 400 ms.
 
@@ -106,12 +106,18 @@ pub struct HostReport {
     /// The same of access rules.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub held_access: BTreeMap<String, u64>,
+    /// The [`HostOrders::nodes_version`] of the orders for nodes that the agent holds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_nodes: Option<u64>,
     /// `None`: the agent is older than 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<ProgramReport>,
     /// The last reports had no changes, and the agent asks to send renewals.
     #[serde(default)]
     pub is_idle: bool,
+    /// The instances whose set-aside writes the host keeps. `None`: the agent is older than 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_instances: Option<BTreeSet<String>>,
 }
 
 /// `POST /v1/hosts/{host}/renewal`: the previous report still holds. Refused as stale if the leader lacks that report.
@@ -153,8 +159,10 @@ impl HostReport {
             routes: BTreeMap::new(),
             held_routes: BTreeMap::new(),
             held_access: BTreeMap::new(),
+            held_nodes: None,
             program: None,
             is_idle: false,
+            kept_instances: None,
         }
     }
 
@@ -358,6 +366,9 @@ pub struct HostOrders {
     pub nodes: Vec<NodeOrder>,
     #[serde(default)]
     pub proxies: Vec<ProxyOrder>,
+    /// Names the content of `nodes`. If the report has named this version in `held_nodes`, the list is sent empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes_version: Option<u64>,
     /// The address of the host for which these orders were made. `None`: the config server is older than 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
@@ -414,10 +425,16 @@ pub struct HostOrders {
     /// The committed capabilities that all processes have. A node or proxy may use a new effect or verb only if it is named here.
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub capabilities: Capabilities,
-    /// The names of all instances, with those in the recycle bin. The host removes the writes that it keeps aside for other names.
-    /// `None`: the config server is older than 0.4.0.
+    /// The names among [`HostReport::kept_instances`] that no instance has, not even in the recycle bin. The host removes their writes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub gone_instances: BTreeSet<String>,
+    /// The names of all instances, for an agent that reports no `kept_instances`. The host removes the writes of other names.
+    /// `None` in a fleet: such an agent then removes writes only by their age.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instances: Option<BTreeSet<String>>,
+    /// The time between two reports of metrics. 0 counts as 1.
+    #[serde(default)]
+    pub metrics_seconds: u64,
     /// `None`: no upgrade is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<ProgramOrder>,
@@ -434,6 +451,7 @@ impl HostOrders {
             cluster,
             secret: String::new(),
             nodes: Vec::new(),
+            nodes_version: None,
             proxies: Vec::new(),
             address: None,
             routed: BTreeSet::new(),
@@ -451,7 +469,9 @@ impl HostOrders {
             jobs: Vec::new(),
             archived: BTreeMap::new(),
             unsure: BTreeSet::new(),
+            gone_instances: BTreeSet::new(),
             instances: None,
+            metrics_seconds: 0,
             program: None,
             may_renew: false,
             capabilities: Capabilities::NONE,

@@ -15,9 +15,11 @@ mod access;
 mod advice;
 mod alarm;
 mod audit;
+mod autoscaling;
 mod backoff;
 mod backup;
 mod browse;
+mod capacity;
 #[cfg(feature = "client")]
 pub mod client;
 mod drill;
@@ -62,6 +64,7 @@ pub use alarm::{
     Silence, WebhookFormat,
 };
 pub use audit::{AuditEntry, RECORDS_COUNT_MAX};
+pub use autoscaling::{Autoscaling, AutoscalingStatus, Bounds};
 pub use backoff::Backoff;
 pub use backup::{
     ARCHIVE_WAIT_MS_MAX, ArchiveOrder, ArchiveState, Backup, BackupFile, BackupOrder, BackupPolicy,
@@ -76,6 +79,7 @@ pub use browse::{
     DeleteKeys, FindPrefixes, HashItem, Items, JsonItem, KeyInfo, KeyPage, KeysDeleted, ListItem,
     Prefix, Prefixes, Reply, ScoredItem, SlowCommand, StreamGroup, StreamItem, ValuePage,
 };
+pub use capacity::{Capacity, Evenness, Handover, Loss, NodeMove, RebalancePlan, RebalanceRequest};
 pub use drill::{
     CutObstacle, CutReport, CutResult, DrillKind, DrillOrder, DrillPlan, DrillRequest, NetworkCut,
     Victim,

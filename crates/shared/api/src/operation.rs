@@ -50,6 +50,7 @@ pub enum OperationKind {
     Scale,
     Edition,
     Drain,
+    Rebalance,
     ZoneFailover,
     ZoneFailback,
     GlobalCreate,
@@ -104,6 +105,7 @@ impl OperationKind {
             OperationKind::Import
             | OperationKind::MigrationStart
             | OperationKind::Drain
+            | OperationKind::Rebalance
             | OperationKind::Erase
             | OperationKind::GlobalCreate
             | OperationKind::GlobalJoin

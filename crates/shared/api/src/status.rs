@@ -125,6 +125,9 @@ pub struct InstanceStatus {
     /// Without the names of keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migration: Option<Box<crate::MigrationStatus>>,
+    /// `None`: autoscaling is off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscaling: Option<Box<crate::AutoscalingStatus>>,
 }
 
 /// How far a change of `keep-together` is.
@@ -327,6 +330,17 @@ pub struct HostStatus {
     pub retired: Vec<NodeId>,
     #[serde(default)]
     pub proxies: Vec<ProxyId>,
+    /// The memory that is for nodes and proxies. `None`: the agent has not reported the memory yet.
+    #[serde(default)]
+    pub usable_bytes: Option<u64>,
+    /// The memory that the nodes and proxies need when they are full. A node without `maxmemory` counts with its present data.
+    #[serde(default)]
+    pub promised_bytes: u64,
+    #[serde(default)]
+    pub disk_free_bytes: Option<u64>,
+    /// The nodes that are fetching all their data.
+    #[serde(default)]
+    pub copies: usize,
     /// Deleted instances that can come back, and have data there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deleted: Vec<String>,

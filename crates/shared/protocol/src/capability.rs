@@ -9,7 +9,7 @@ use std::fmt;
 use std::ops::{BitOr, Sub};
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// A kind of process that runs on the hosts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,6 +25,15 @@ macro_rules! capabilities {
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Capability {
             $($(#[$doc])* $variant,)*
+        }
+
+        impl Capability {
+            fn named(name: &str) -> Option<Capability> {
+                match name {
+                    $($name => Some(Capability::$variant),)*
+                    _ => None,
+                }
+            }
         }
 
         /// In the order of the enum: the name, and the processes that need the capability besides the config servers.
@@ -116,11 +125,17 @@ capabilities! {
     RemovalTime = "removal-time", [];
     /// The value `auto` of `maxmemory-clients`.
     ClientBound = "client-bound", [Agent, Node, Proxy];
+    /// The Raft commands that name the hosts of new nodes and move a node, and the operation that rebalances hosts.
+    Placement = "placement", [];
+    /// The Raft commands for the autoscaling of an instance.
+    Autoscaling = "autoscaling", [];
+    /// Steps of an upgrade that restart processes on several hosts at once.
+    UpgradeWaves = "upgrade-waves", [];
 }
 
 /// A set of capabilities. It is serialized as a list of names.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Deserialize)]
-#[serde(from = "Vec<String>")]
+#[serde(from = "Vec<Named>")]
 pub struct Capabilities(u64);
 
 impl Capabilities {
@@ -159,10 +174,30 @@ impl From<Capability> for Capabilities {
     }
 }
 
-impl From<Vec<String>> for Capabilities {
-    fn from(names: Vec<String>) -> Capabilities {
-        let known = TABLE.iter().filter(|row| names.iter().any(|name| name == row.1));
-        known.fold(Self::NONE, |set, row| set | row.0)
+/// One name of a serialized set. Each node repeats all names in each report, so a name is read without a copy.
+struct Named(Option<Capability>);
+
+impl<'de> Deserialize<'de> for Named {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Named, D::Error> {
+        deserializer.deserialize_str(Named(None))
+    }
+}
+
+impl de::Visitor<'_> for Named {
+    type Value = Named;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the name of a capability")
+    }
+
+    fn visit_str<E>(self, name: &str) -> Result<Named, E> {
+        Ok(Named(Capability::named(name)))
+    }
+}
+
+impl From<Vec<Named>> for Capabilities {
+    fn from(names: Vec<Named>) -> Capabilities {
+        names.into_iter().filter_map(|name| name.0).fold(Self::NONE, BitOr::bitor)
     }
 }
 

@@ -14,8 +14,8 @@ use super::interruptions::{self, Interruption};
 use super::ledger::Window;
 use super::operator::Operator;
 use super::{
-    INSTANCE, PORT, auto_groups, churn, hosts, import, instance, locked, lost_zone, migration,
-    upgrade, values,
+    INSTANCE, PORT, auto_groups, churn, growth, hosts, import, instance, locked, lost_zone,
+    migration, upgrade, values,
 };
 
 pub(super) struct Operation {
@@ -31,6 +31,18 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "size", what: "more or fewer proxies and replicas", weight: 1, run: size },
     Operation { name: "edition", what: "the standard edition, and back", weight: 1, run: edition },
     Operation { name: "drain", what: "a host is drained and undrained", weight: 1, run: drain },
+    Operation {
+        name: "rebalance",
+        what: "a host that was empty gets its share",
+        weight: 2,
+        run: |one| growth::rebalance(one, None),
+    },
+    Operation {
+        name: "autoscale",
+        what: "the instance grows and shrinks by itself",
+        weight: 2,
+        run: growth::autoscale,
+    },
     Operation { name: "zones", what: "a zone is failed over and back", weight: 1, run: zones },
     Operation { name: "failover", what: "a master hands over", weight: 2, run: failover },
     Operation { name: "parameter", what: "encodings change", weight: 1, run: parameter },
@@ -646,7 +658,8 @@ fn lost_shard(operator: &mut Operator<'_>) -> Result<()> {
 
 /// Interrupts a scaling, a drain, an import, a cutover or a restore, and then brings the cluster back to a known shape.
 fn interrupted(operator: &mut Operator<'_>, how: Interruption) -> Result<()> {
-    match operator.random.between(1, 5) {
+    match operator.random.between(0, 5) {
+        0 => growth::rebalance(operator, Some(how)),
         1 => {
             let line = other_shards(operator)?;
             interruptions::run(operator, &line, how)?;

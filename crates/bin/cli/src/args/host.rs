@@ -111,7 +111,7 @@ pub(crate) enum Host {
         #[command(flatten)]
         at: At,
     },
-    /// List the hosts: zone, address, nodes, masters, and when each last reported
+    /// List the hosts with their nodes and their promised and free memory, and whether a loss would fit
     #[command(after_help = "Example:\n  pollux host list")]
     List {
         #[command(flatten)]
@@ -136,6 +136,25 @@ pub(crate) enum Host {
         name: String,
         #[command(flatten)]
         at: At,
+    },
+    /// Even out nodes and masters over the hosts, for example after new hosts have joined
+    #[command(
+        after_help = "Examples:\n  pollux host rebalance --dry-run\n  pollux host rebalance --keep-masters\n\n\
+                            Each node is copied before the old node is removed, and masters hand over without loss. \
+                            Ctrl-C ends only the waiting; `pollux operation cancel` stops the moves."
+    )]
+    Rebalance {
+        #[command(flatten)]
+        at: Query,
+        /// Only show what would be done
+        #[arg(long)]
+        dry_run: bool,
+        /// Move only replicas, so that no client has to find a new master
+        #[arg(long)]
+        keep_masters: bool,
+        /// Do not wait for the end
+        #[arg(long)]
+        no_wait: bool,
     },
     /// Remove a host that is empty, or lost for good
     #[command(

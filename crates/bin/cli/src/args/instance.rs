@@ -8,7 +8,7 @@ use base::{Durability, NodeId};
 use clap::{Args, Subcommand};
 
 use super::at::{At, Query};
-use super::value::{address, keyword, name, number, on_or_off, port, timeout};
+use super::value::{address, keyword, name, number, on_or_off, port, seconds, size, timeout};
 use crate::moment::Moment;
 use crate::shape::{ShapeArgs, edition};
 
@@ -95,6 +95,13 @@ pub(crate) enum Instance {
                             how far it is. A size into which the data does not fit is refused. --dry-run checks the same, and lists \
                             the slots that would move.")]
     Scale(Scale),
+    /// Let an instance grow and shrink by itself, within bounds. Without options, show its bounds
+    #[command(after_help = "Examples:\n  pollux instance autoscale big --shards 2-16\n  \
+                            pollux instance autoscale default --maxmemory 1gb-8gb --memory-target 80\n  \
+                            pollux instance autoscale big --off\n\n\
+                            The instance grows before it is full: first by maxmemory, then by shards. It shrinks by a quarter at a time. \
+                            `pollux events` gives the reason for each step.")]
+    Autoscale(Autoscale),
     /// Show an instance: its parameters, its users, and how they have changed
     #[command(after_help = "Examples:\n  pollux instance show default\n  \
                             pollux instance show default --json\n\nSecrets are hidden.")]
@@ -254,6 +261,45 @@ pub(crate) struct Scale {
     /// Go on although memory, disks, clocks or a lost zone speak against it. Keys may be evicted
     #[arg(long)]
     pub(crate) force: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Autoscale {
+    /// Name of the instance
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) at: Query,
+    /// The least and the greatest number of shards, in the cluster edition
+    #[arg(long, value_name = "MIN-MAX", value_parser = bounds(number::<u64>(1..=1024, 4), "1-4"))]
+    pub(crate) shards: Option<api::Bounds>,
+    /// The least and the greatest maxmemory of each shard
+    #[arg(long, value_name = "MIN-MAX", value_parser = bounds(size, "1gb-8gb"))]
+    pub(crate) maxmemory: Option<api::Bounds>,
+    /// Grow before the fullest shard uses this percentage of maxmemory [default: 70]
+    #[arg(long, value_name = "PERCENT", value_parser = number::<u8>(10..=95, 70))]
+    pub(crate) memory_target: Option<u8>,
+    /// Add shards when each master uses this percentage of a core [default: 60]
+    #[arg(long, value_name = "PERCENT", value_parser = number::<u8>(10..=95, 60))]
+    pub(crate) cpu_target: Option<u8>,
+    /// Shrink when a smaller size would have been enough for this long [default: 30m]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    pub(crate) shrink_after: Option<u64>,
+    /// Keep the present size from now on
+    #[arg(long, conflicts_with_all = ["shards", "maxmemory", "memory_target", "cpu_target", "shrink_after"])]
+    pub(crate) off: bool,
+}
+
+/// Two values with a hyphen between them.
+fn bounds(
+    value: impl Fn(&str) -> Result<u64, String> + Clone,
+    example: &'static str,
+) -> impl Fn(&str) -> Result<api::Bounds, String> + Clone {
+    move |text| {
+        let wrong = || format!("the least and the greatest value, such as {example}");
+        let (min, max) = text.split_once('-').ok_or_else(wrong)?;
+        let (min, max) = (value(min.trim())?, value(max.trim())?);
+        if min <= max { Ok(api::Bounds { min, max }) } else { Err(wrong()) }
+    }
 }
 
 #[derive(Debug, Subcommand)]

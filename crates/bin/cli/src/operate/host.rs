@@ -2,8 +2,12 @@
 
 use anyhow::Result;
 use api::progress::{Drain, Progress, nodes_text};
-use api::{ChangeHost, CreateInvite, HostStatus, InviteStatus, Invited, Settings};
+use api::{
+    Capacity, ChangeHost, CreateInvite, Handover, HostStatus, InviteStatus, Invited, NodeMove,
+    RebalancePlan, RebalanceRequest, Settings,
+};
 use base::clock;
+use base::text::size;
 
 use super::connection::connect;
 use super::watch;
@@ -28,8 +32,15 @@ pub(crate) async fn host(command: args::Host) -> Result<()> {
             say(format_args!("nobody joins with token {id}... any more; {} are open", left.len()));
         }
         args::Host::List { at } => {
-            let hosts = connect(&at.dir)?.hosts().await?;
-            show(at.json, &hosts, hosts_text(&hosts));
+            let client = connect(&at.dir)?;
+            let hosts = client.hosts().await?;
+            // An older config server does not have this route.
+            let capacity = if at.json { None } else { client.capacity().await.ok() };
+            let capacity = capacity.filter(|it| it.usable_bytes > 0).map(|it| capacity_text(&it));
+            show(at.json, &hosts, hosts_text(&hosts) + &capacity.unwrap_or_default());
+        }
+        args::Host::Rebalance { at, dry_run, keep_masters, no_wait } => {
+            rebalance(&at, RebalanceRequest { dry_run, keep_masters }, no_wait).await?;
         }
         args::Host::Drain { name, at, no_wait } => drain(&at, &name, no_wait).await?,
         args::Host::Undrain { name, at } => {
@@ -75,6 +86,65 @@ async fn drain(at: &args::At, name: &str, no_wait: bool) -> Result<()> {
     Ok(())
 }
 
+async fn rebalance(at: &args::Query, request: RebalanceRequest, no_wait: bool) -> Result<()> {
+    let client = connect(&at.dir)?;
+    let plan = client.rebalance(&request).await?;
+    show(at.json, &plan, plan_text(&plan, request.dry_run));
+    match plan.operation {
+        Some(id) if no_wait && !at.json => {
+            say(format_args!("`pollux operation wait {id}` shows the progress"))
+        }
+        Some(id) if !no_wait => {
+            let result: String = watch::until_ctrl_c(&client, id, at.json).await?;
+            (!at.json).then(|| say(result));
+        }
+        Some(_) | None => {}
+    }
+    Ok(())
+}
+
+/// A dry run lists each step.
+fn plan_text(plan: &RebalancePlan, is_dry: bool) -> String {
+    let RebalancePlan { moves, handovers, before, after, .. } = plan;
+    if moves.is_empty() && handovers.is_empty() {
+        return format!("nothing to do: {before}");
+    }
+    let bytes = size(moves.iter().map(|it| it.data_bytes as f64).sum());
+    let counts = format!(
+        "nodes that move: {} ({bytes}); masters that hand over: {}",
+        moves.len(),
+        handovers.len()
+    );
+    let summary = format!("now:   {before}\nafter: {after}\n{counts}");
+    if !is_dry {
+        return summary;
+    }
+    let mut table = table(&["STEP", "INSTANCE", "SHARD", "FROM", "TO", "DATA"]);
+    for NodeMove { instance, shard, node, from, to, data_bytes, is_master } in moves {
+        let step = format!("move {node}{}", if *is_master { " (master)" } else { "" });
+        table.add_row([&step, instance, &shard.to_string(), from, to, &size(*data_bytes as f64)]);
+    }
+    for Handover { instance, shard, from, to } in handovers {
+        table.add_row(["hand over", instance, &shard.to_string(), from, to, "-"]);
+    }
+    format!("{}\n\n{summary}\nnothing was changed", trimmed(&table))
+}
+
+fn capacity_text(capacity: &Capacity) -> String {
+    let [usable, promised, free] =
+        [capacity.usable_bytes, capacity.promised_bytes, capacity.free_bytes]
+            .map(|it| size(it as f64));
+    let mut lines =
+        vec![format!("\n\nmemory for nodes: {usable}, promised: {promised}, free: {free}")];
+    lines.extend(
+        capacity.largest_host.as_ref().map(|loss| format!("the loss of the largest host {loss}")),
+    );
+    lines.extend(
+        capacity.largest_zone.as_ref().map(|loss| format!("the loss of the largest zone {loss}")),
+    );
+    lines.join("\n")
+}
+
 fn warn_of_backups(host: &HostStatus) {
     if let Some(warning) = &host.backups_warning {
         say(format_args!("warning: {warning}"));
@@ -83,10 +153,12 @@ fn warn_of_backups(host: &HostStatus) {
 
 fn hosts_text(hosts: &[HostStatus]) -> String {
     let mut table = table(&[
-        "HOST", "STATE", "ZONE", "REGION", "ADDRESS", "NODES", "MASTERS", "PROXIES", "HEARD",
+        "HOST", "STATE", "ZONE", "REGION", "ADDRESS", "NODES", "MASTERS", "PROXIES", "PROMISED",
+        "FREE", "HEARD",
     ]);
     let or_dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
     for host in hosts {
+        let usable = host.usable_bytes.filter(|bytes| *bytes > 0);
         table.add_row([
             host.name.clone(),
             host.state.to_string(),
@@ -96,6 +168,10 @@ fn hosts_text(hosts: &[HostStatus]) -> String {
             host.nodes.len().to_string(),
             host.masters.len().to_string(),
             host.proxies.len().to_string(),
+            usable.map_or("-".to_owned(), |it| {
+                format!("{:.0} %", 100.0 * host.promised_bytes as f64 / it as f64)
+            }),
+            usable.map_or("-".to_owned(), |it| size(it.saturating_sub(host.promised_bytes) as f64)),
             match host.silent_ms {
                 Some(ms) if ms < 2_000 => "now".to_owned(),
                 Some(ms) => format!("{} s ago", ms / 1000),

@@ -52,6 +52,7 @@ pub(crate) async fn instance(command: args::Instance) -> Result<()> {
         args::Instance::Cutover(args) => import::cutover(&args).await,
         args::Instance::Failover(args) => failover(&args).await,
         args::Instance::Scale(args) => scale::scale(&args).await,
+        args::Instance::Autoscale(args) => super::autoscale::autoscale(&args).await,
         args::Instance::Set(args) => set::set(&args).await,
         args::Instance::Show { name, at } => settings::show(&name, &at, at.json).await,
         args::Instance::Advise { name, at } => advice::advise(&name, &at, at.json).await,

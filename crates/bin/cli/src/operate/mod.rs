@@ -7,6 +7,7 @@ mod access;
 mod advice;
 mod alarm;
 mod audit;
+mod autoscale;
 mod backup;
 mod config;
 mod connection;

@@ -140,6 +140,15 @@ pub(crate) async fn result_of<T: DeserializeOwned>(
     }
 }
 
+/// As [`result_of`]. Ctrl-C ends the wait, and says how to go on.
+pub(super) async fn until_ctrl_c<T: DeserializeOwned>(
+    client: &Client,
+    id: u64,
+    is_quiet: bool,
+) -> Result<T> {
+    or_ctrl_c(Some(id), result_of(client, id, is_quiet)).await
+}
+
 /// Waits for a scaling or a drain like [`until`], and prints the result.
 pub(super) async fn change(
     client: &Client,

@@ -50,6 +50,8 @@ const POLL: Duration = Duration::from_millis(50);
 /// Between two looks for news to print: while something changes, and while everything is in its place.
 const WATCH: Duration = Duration::from_millis(100);
 const WATCH_CALM: Duration = Duration::from_secs(1);
+/// A status costs the leader more in a larger cluster, so the pause is at least this long for each shard.
+const WATCH_EACH_SHARD: Duration = Duration::from_millis(5);
 
 /// Runs until it is stopped.
 pub(crate) async fn run(args: args::Up) -> Result<()> {
@@ -233,8 +235,10 @@ impl Site {
 
     /// Prints what has happened since the last call, with `label` before each line. Returns the pause until the next call.
     async fn print_news(&mut self, label: &str) -> Duration {
-        let mut is_calm = false;
+        let (mut is_calm, mut least) = (false, Duration::ZERO);
         if let Ok(status) = self.client.status().await {
+            let shards: usize = status.instances.iter().map(|it| it.shards.len()).sum();
+            least = WATCH_EACH_SHARD * u32::try_from(shards).unwrap_or(u32::MAX);
             self.forwarded.follow(&status.instances);
             is_calm = progress::is_all_in_place(&status);
             let at = time_of_day(clock::unix_ms().0);
@@ -251,7 +255,7 @@ impl Site {
             }
             Err(error) => tracing::debug!(%error, "no events"),
         }
-        if is_calm { WATCH_CALM } else { WATCH }
+        least.max(if is_calm { WATCH_CALM } else { WATCH })
     }
 
     /// Shows progress until everything is in its place, or the master serves and its replicas take long.

@@ -1,6 +1,7 @@
 //! What the agent exchanges with the config servers: reports, orders, their backup, and programs for upgrades.
 
 pub(crate) mod config_backup;
+pub(crate) mod held;
 pub(crate) mod idle;
 pub(crate) mod orders;
 pub(crate) mod rediscovery;

@@ -8,6 +8,7 @@
 //! These writes were acknowledged, and no other node has them. The files stay for `log-retention-seconds` after the move, or until
 //! their instance is deleted for good.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -78,11 +79,17 @@ fn names(dir: &Path) -> io::Result<Vec<String>> {
 pub(crate) struct KeptWrites {
     dir: PathBuf,
     tidied_at: UnixMs,
+    /// The instances that had files at the last look.
+    pub(crate) instances: BTreeSet<String>,
 }
 
 impl KeptWrites {
     pub(crate) fn new(host_dir: &Path) -> KeptWrites {
-        KeptWrites { dir: host_dir.join(KEPT_DIR), tidied_at: UnixMs(0) }
+        KeptWrites {
+            dir: host_dir.join(KEPT_DIR),
+            tidied_at: UnixMs(0),
+            instances: BTreeSet::new(),
+        }
     }
 
     /// Looks at the files once in a few seconds.
@@ -96,10 +103,12 @@ impl KeptWrites {
         }
     }
 
-    fn remove_old(&self, orders: &HostOrders, now: UnixMs) -> io::Result<()> {
+    fn remove_old(&mut self, orders: &HostOrders, now: UnixMs) -> io::Result<()> {
+        self.instances.clear();
         for instance in names(&self.dir)?.into_iter().filter(|name| is_instance_name(name)) {
-            let is_unnamed = orders.instances.as_ref().is_some_and(|all| !all.contains(&instance));
-            let parent = self.dir.join(instance);
+            let is_unnamed = orders.gone_instances.contains(&instance)
+                || orders.instances.as_ref().is_some_and(|all| !all.contains(&instance));
+            let parent = self.dir.join(&instance);
             for node in names(&parent)?.iter().filter_map(|name| name.parse::<NodeId>().ok()) {
                 // Config servers with an older state may not know the instance of such a node.
                 let is_unknown =
@@ -113,7 +122,7 @@ impl KeptWrites {
                 }
             }
             // This fails while the directory has files.
-            _ = fs::remove_dir(&parent);
+            self.instances.extend(fs::remove_dir(&parent).err().map(|_| instance));
         }
         Ok(())
     }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use api::ApiError;
 use browser::{Browser, InstanceClient, RequestKind};
 use planner::instances::consequences::{self, Needs, Shape, Sharing, Workload, memory};
-use planner::instances::fit;
 use planner::state::Command;
 
 use super::facts::{TOP_KEYS_MAX, ask_for_top_keys, no_instance};
@@ -32,14 +31,15 @@ impl Check<'_> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
-        let before = self.controller.consensus.state();
-        let Ok(after) = fit::after(&before, commands) else { return Ok(Vec::new()) };
-        let mut found = self
+        let (before, Ok(after)) = self.controller.trial(commands).await else {
+            return Ok(Vec::new());
+        };
+        let shapes = Shape::of(&before, self.name).zip(Shape::of(&after, self.name));
+        let found = self
             .controller
-            .with(|_, observed, now| memory::of_change(&before, &after, observed, now))?;
-        if let Some((before, after)) =
-            Shape::of(&before, self.name).zip(Shape::of(&after, self.name))
-        {
+            .survey(move |_, seen, now| memory::of_change(&before, &after, seen, now));
+        let mut found = found.await?;
+        if let Some((before, after)) = shapes {
             found.extend(self.of_shapes(&before, &after).await?);
         }
         Ok(found)

@@ -33,8 +33,8 @@ pub(crate) async fn check(
         return Ok(Findings::default());
     }
     until_measured(controller, name).await?;
-    let before = controller.consensus.state();
-    let after = fit::after(&before, commands).map_err(|rejected| refusal(controller, rejected))?;
+    let (before, after) = controller.trial(commands).await;
+    let after = after.map_err(|rejected| refusal(controller, rejected))?;
     let check = |large: &LargeSlots| {
         controller
             .with(|_, observed, now| fit::check(&before, &after, observed, (name, large), now))
@@ -73,13 +73,13 @@ async fn large_slots(
 }
 
 /// Refuses an import for which the hosts have no room. `create` makes the instance `name`.
-pub(crate) fn check_import(
+pub(crate) async fn check_import(
     controller: &Controller,
     (name, create): (&str, &Command),
     data_bytes: u64,
 ) -> Result<(), ApiError> {
     // The commit of the command reports why the state rejects it.
-    let Ok(after) = fit::after(&controller.consensus.state(), std::slice::from_ref(create)) else {
+    let Ok(after) = controller.trial(std::slice::from_ref(create)).await.1 else {
         return Ok(());
     };
     judge(controller.with(|_, seen, _| fit::check_import(&after, seen, name, data_bytes))?, false)
@@ -112,6 +112,17 @@ pub(crate) async fn until_measured(controller: &Controller, name: &str) -> Resul
                 let measures = seen.state.as_ref().is_some_and(|state| state.usage.is_some());
                 !measures || seen.answered_at > asked
             })
+        })
+    });
+    measured.await
+}
+
+/// Waits a moment until the hosts that report have been measured, and have reported to this leader.
+pub(crate) async fn until_hosts_measured(controller: &Controller) -> Result<(), ApiError> {
+    let measured = controller.wait(FRESH_TIMEOUT, |state, observed, now| {
+        state.hosts.keys().all(|host| {
+            observed.hosts.contains_key(host) && observed.resources.of(host).memory_bytes.is_some()
+                || observed.host_silent_ms(host, now) >= state.timing.host_silent_ms
         })
     });
     measured.await

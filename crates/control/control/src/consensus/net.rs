@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -29,8 +29,12 @@ use super::identity::{Identity, Misdirected};
 use super::{Addresses, Raft, ServerId, Snapshot, SnapshotMeta, TypeConfig, Vote};
 use crate::peers::Peers;
 
-/// Largest body of a Raft message, bytes: a snapshot of the state of a large cluster.
-pub(crate) const BODY_BYTES_MAX: usize = 64 << 20;
+/// The largest body of a Raft message, bytes. A snapshot is one message, and its receiver has to hold that state in memory.
+/// So the bound is a part of this machine's memory, and no fixed size that a cluster could outgrow.
+pub(crate) static BODY_BYTES_MAX: LazyLock<usize> = LazyLock::new(|| {
+    let memory = machine::memory().and_then(|memory| usize::try_from(memory.total_bytes).ok());
+    (memory.unwrap_or(0) / 4).max(64 << 20)
+});
 
 /// A question goes on for so long, also when its answer is not waited for any more: Raft waits for less than a handshake may take over a
 /// long way, and a connection that is given up each time never comes about.

@@ -208,7 +208,7 @@ async fn distant_server(dir: &Path) -> (Consensus, String, Arrivals) {
         let (server, noted) = (server.clone(), Arc::clone(&noted));
         async move {
             let (head, body) = request.into_parts();
-            let body = axum::body::to_bytes(body, BODY_BYTES_MAX).await.expect("a whole body");
+            let body = axum::body::to_bytes(body, *BODY_BYTES_MAX).await.expect("a whole body");
             tokio::time::sleep(LINE_PAUSE * u32::try_from(body.len() >> 14).expect("small")).await;
             let kind = head.uri.path().trim_start_matches("/v1/raft/");
             noted.lock().expect("a lock").push((kind.to_owned(), body.len()));

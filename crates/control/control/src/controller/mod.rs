@@ -5,7 +5,8 @@
 //!             tick ------^
 //! ```
 //!
-//! [`steps`] says when the controller decides, and for which shards.
+//! [`steps`] says when the controller decides, and for which shards. [`view`] is for looks at the whole cluster,
+//! [`news`] wakes hosts, and [`pace`] has the pauses that grow with the cluster.
 //!
 //! Invariants
 //! - Only a leader whose state is the newest remembers and decides. It starts with nothing observed at each
@@ -15,17 +16,22 @@
 //! - A lease is noted in the memory before the answer that carries it leaves, and only while a majority
 //!   certainly follows this leader.
 
+mod news;
+mod pace;
 mod steps;
+mod view;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
-use api::{ApiError, ErrorCode, HostReport, LeaseGrant};
+use api::{ApiError, ErrorCode, HostReport, LeaseGrant, MetricsReport};
 use base::{ClusterId, ShardId, Tick, clock};
+pub(crate) use pace::Pace;
 use planner::mastership::confirmed::Confirmed;
 use planner::mastership::lease;
 use planner::observed::{Observed, ReportRefused, SeenShard};
+use planner::placement::seen::Resources;
 use planner::state::{Command, State};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
@@ -58,8 +64,15 @@ pub(crate) struct Controller {
     leading: Mutex<Option<Leading>>,
     /// Outlasts a leadership. Locked after `leading`.
     confirmed: Mutex<Confirmed>,
+    /// The same. A new leader needs the sizes of all hosts at once, and agents may report them only every ten seconds.
+    resources: Mutex<Resources>,
     /// One step at a time: two would commit the same decision twice.
     stepping: tokio::sync::Mutex<()>,
+    /// Held from a choice of hosts until its commit, so that the next choice sees that booking. Locked before `stepping`.
+    placing: tokio::sync::Mutex<()>,
+    /// Held during a [survey](Self::survey), and keeps its view for the next survey.
+    surveying: Arc<tokio::sync::Mutex<Option<Arc<view::View>>>>,
+    news: news::News,
     given_up: OnceLock<String>,
     start: Tick,
 }
@@ -77,6 +90,8 @@ struct Leading {
     swept_at: Tick,
     /// The shards that wait for an urgent step.
     urgent: BTreeSet<ShardId>,
+    /// The newest copy of `observed`. Its readers free it, outside of the lock.
+    view: Weak<view::View>,
 }
 
 impl Leading {
@@ -117,7 +132,6 @@ fn is_quiet(shard: &SeenShard) -> bool {
 
 impl Controller {
     pub(crate) fn new(consensus: Consensus, cluster: ClusterId) -> Arc<Controller> {
-        let stepping = tokio::sync::Mutex::new(());
         Arc::new(Controller {
             consensus,
             cluster,
@@ -125,20 +139,52 @@ impl Controller {
             idle: watch::Sender::new(false),
             leading: Mutex::new(None),
             confirmed: Mutex::default(),
-            stepping,
+            resources: Mutex::default(),
+            stepping: tokio::sync::Mutex::default(),
+            placing: tokio::sync::Mutex::default(),
+            surveying: Arc::default(),
+            news: news::News::default(),
             given_up: OnceLock::new(),
             start: clock::tick(),
         })
     }
 
-    /// Follows the leadership and the clock until it is dropped.
+    /// Runs until the future is dropped.
     pub(crate) async fn run(self: Arc<Controller>) {
+        tokio::join!(self.tick(), self.news.run(self.consensus.watch()));
+    }
+
+    /// Returns when the host has other orders than those of `revision`, or after `pause`.
+    pub(crate) async fn park(&self, host: &str, revision: u64, pause: Duration) {
+        _ = tokio::time::timeout(pause, self.news.after(self.consensus.watch(), host, revision))
+            .await;
+    }
+
+    /// Records the memory and the disk space of a host, also while another server leads.
+    pub(crate) fn hear_resources(&self, report: &MetricsReport) {
+        let state = self.consensus.state();
+        self.memory()
+            .iter_mut()
+            .for_each(|leading| leading.observed.resources.hear(&state, report));
+        self.resources().hear(&state, report);
+    }
+
+    fn resources(&self) -> MutexGuard<'_, Resources> {
+        self.resources.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Follows the leadership and the clock.
+    async fn tick(&self) {
         let mut servers = self.consensus.watch_servers();
         loop {
             self.follow_leadership().await;
             self.update_idle();
             let is_idle = self.is_idle();
-            let calm = self.with(|state, observed, now| is_calm(state, observed, now, CALM_MS));
+            // The sweeps of a fleet have longer pauses in any case.
+            let calm = self.with(|state, observed, now| {
+                Pace::of(state).sweep_pause_ms() >= CALM_MS
+                    || is_calm(state, observed, now, CALM_MS)
+            });
             let pause = if is_idle || calm.unwrap_or(false) {
                 self.sweep_after(if is_idle { IDLE_SWEEP_MS } else { CALM_MS }).await;
                 Duration::from_millis(CALM_MS)
@@ -196,6 +242,7 @@ impl Controller {
             let looked = clock::tick();
             let mut observed = Observed::new(looked);
             observed.confirmed = self.confirmed();
+            observed.resources = self.resources().clone();
             *self.memory() = Some(Leading {
                 term: servers.term,
                 observed,
@@ -203,6 +250,7 @@ impl Controller {
                 active_at: looked,
                 swept_at: looked,
                 urgent: BTreeSet::new(),
+                view: Weak::new(),
             });
         }
     }

@@ -3,27 +3,24 @@
 //! | step | decides | when |
 //! |---|---|---|
 //! | urgent | masters, in-sync sets and slot moves of the reporting host's shards | at each report |
-//! | sweep | everything, also placement and backups | at each report in a small cluster; else at ticks, with a pause that grows with the cluster |
+//! | sweep | everything, also placement and backups | at each report in a small cluster; else at ticks, with a [pause](super::pace) that grows with the cluster |
 //!
 //! So a report costs what its host has. Failover needs no sweep, because the host of each live replica reports twice a second or more.
+//! A fleet is swept on a [copy](super::view) of the reports. That sweep commits no urgent command: it leaves these to an urgent step.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::{Tick, clock};
 use planner::config_recovery::outdated;
-use planner::observed::Moving;
-use planner::reconcile::{decide, decide_urgent};
+use planner::observed::{Moving, Observed};
+use planner::placement::seating;
+use planner::reconcile::{Sweep, decide, decide_urgent, is_outdated, sweep};
 use planner::state::{Applied, Command, State};
 
-use super::Controller;
+use super::{Controller, Leading, Pace};
 use crate::consensus::ProposeError;
 
-/// A cluster with at most this many hosts, nodes and proxies is small: a sweep costs about as much as the rest of a report.
-const SMALL_COUNT_MAX: usize = 64;
-/// The pause between two sweeps of a larger cluster, ms: the least pause, and one more for this many hosts, nodes and proxies.
-const SWEEP_PAUSE_MS_MIN: u64 = 50;
-const SWEPT_IN_A_MS: usize = 40;
 /// Decisions that may follow from each other in one step.
 const ROUNDS_MAX: usize = 8;
 /// The most commands in one write to Raft.
@@ -31,14 +28,6 @@ const BATCH_COUNT_MAX: usize = 128;
 /// How long a request waits for the decisions that follow from it. An agent sends its next report after the answer, so a
 /// longer wait for slow commits would make a healthy host look silent.
 const STEP_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The least time between two sweeps, ms. 0 in a small cluster.
-fn sweep_pause_ms(state: &State) -> u64 {
-    match state.hosts.len() + state.nodes.len() + state.proxies.len() {
-        ..=SMALL_COUNT_MAX => 0,
-        count => SWEEP_PAUSE_MS_MIN + (count / SWEPT_IN_A_MS) as u64,
-    }
-}
 
 impl Controller {
     /// Decides what follows from the report of a host. In a large cluster, waits only if a shard of that host needs a command.
@@ -49,7 +38,7 @@ impl Controller {
             if is_urgent {
                 leading.urgent.extend(shards);
             }
-            (is_urgent, sweep_pause_ms(state) == 0)
+            (is_urgent, Pace::of(state).is_small())
         });
         let (is_urgent, is_small) = needs.unwrap_or_default();
         if is_urgent || is_small {
@@ -82,10 +71,10 @@ impl Controller {
         self.notify();
     }
 
-    /// Sweeps if the last sweep is `pause_ms` ago, and the pause of a large cluster is over.
+    /// Sweeps unless the last sweep has ended less than `pause_ms` ago. In a fleet, that pause may be longer.
     pub(super) async fn sweep_after(&self, pause_ms: u64) {
         let is_early = self.as_leader(|state, leading, now| {
-            now.ms_since(leading.swept_at) < pause_ms.max(sweep_pause_ms(state))
+            now.ms_since(leading.swept_at) < pause_ms.max(Pace::of(state).sweep_pause_ms())
         });
         // The waiting tasks of a server that does not lead get their ticks too.
         if !is_early.unwrap_or(false) {
@@ -106,7 +95,7 @@ impl Controller {
                 Plan::new(decide_urgent(state, observed, &shards, now), may_name, now)
             });
             let Ok(plan) = plan else { return };
-            if !self.carry_out(plan).await {
+            if self.carry_out(&plan).await != Some(true) {
                 return;
             }
         }
@@ -114,28 +103,73 @@ impl Controller {
 
     /// Decides for the whole cluster. In a small cluster, goes on until there is nothing left to decide.
     async fn sweep(&self) {
+        if !self.pace().is_small() {
+            return self.sweep_fleet().await;
+        }
         let _one_at_a_time = self.stepping.lock().await;
         for _ in 0..ROUNDS_MAX {
-            let planned = self.as_leader(|state, leading, now| {
-                let observed = &mut leading.observed;
-                observed.server_capabilities = self.consensus.capabilities();
-                observed.refresh(state, now);
-                let may_name = outdated::may_name(state, observed, self.start, now);
-                let plan = Plan::new(decide(state, observed, now), may_name, now);
-                leading.swept_at = clock::tick();
-                (plan, sweep_pause_ms(state) == 0)
+            let plan = self.as_leader(|state, leading, now| {
+                let may_name =
+                    outdated::may_name(state, self.refreshed(state, leading, now), self.start, now);
+                Plan::new(decide(state, &leading.observed, now), may_name, now)
             });
-            let Ok((plan, is_small)) = planned else { return };
-            if !self.carry_out(plan).await || !is_small {
+            let Ok(plan) = plan else { return };
+            if self.carry_out(&plan).await != Some(true) {
                 return;
             }
         }
     }
 
-    /// Commits a plan. Returns whether the state has changed, and more may follow from that.
-    async fn carry_out(&self, plan: Plan) -> bool {
+    async fn sweep_fleet(&self) {
+        let _placing = self.placing.lock().await;
+        let copied = self.as_leader(|_, leading, now| {
+            let state = self.consensus.state();
+            self.refreshed(&state, leading, now);
+            (state, leading.renew_view(now), now)
+        });
+        let Ok((then, view, decided)) = copied else { return };
+        let state = Arc::clone(&then);
+        let Sweep { urgent_shards, rest, .. } =
+            Pace::of(&then).aside(move || sweep(&state, &view.observed, decided)).await;
+        let is_urgent = self.as_leader(|_, leading, now| {
+            leading.swept_at = now;
+            leading.urgent.extend(urgent_shards);
+            !leading.urgent.is_empty()
+        });
+        if is_urgent.unwrap_or(false) {
+            self.step_urgently().await;
+        }
+        // Urgent steps get their turn between two batches.
+        for batch in rest.chunks(BATCH_COUNT_MAX) {
+            let _one_at_a_time = self.stepping.lock().await;
+            let commands = self.as_leader(|state, leading, _| {
+                let is_same_leader = leading.observed.leading_since <= decided;
+                Vec::from_iter(
+                    batch
+                        .iter()
+                        .filter(|it| is_same_leader && !is_outdated(it, &then, state))
+                        .cloned(),
+                )
+            });
+            let plan = Plan::new(commands.unwrap_or_default(), false, decided);
+            if self.carry_out(&plan).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Updates all timers for a sweep.
+    fn refreshed<'a>(&self, state: &State, leading: &'a mut Leading, now: Tick) -> &'a Observed {
+        leading.swept_at = now;
+        leading.observed.server_capabilities = self.consensus.capabilities();
+        leading.observed.refresh(state, now);
+        &leading.observed
+    }
+
+    /// Commits a plan. Returns whether the state has changed, so that more may follow. `None`: this server cannot commit.
+    async fn carry_out(&self, plan: &Plan) -> Option<bool> {
         if self.given_up.get().is_some() {
-            return false;
+            return None;
         }
         let mut any_applied = false;
         for batch in plan.commands.chunks(BATCH_COUNT_MAX) {
@@ -147,17 +181,19 @@ impl Controller {
                     }
                     Err(error @ (ProposeError::NotLeader(_) | ProposeError::Unknown(_))) => {
                         tracing::warn!(%error, ?command, "not committed");
-                        return false;
+                        return None;
                     }
                 }
             }
         }
-        any_applied
+        Some(any_applied)
     }
 
-    /// Commits a command that a person asked for.
+    /// Commits a command that a user has asked for. New shards get their hosts from the ledger.
     pub(crate) async fn commit(&self, command: &Command) -> Result<Applied, ProposeError> {
-        let mut results = self.commit_all(std::slice::from_ref(command), clock::tick()).await;
+        let _placing =
+            if seating::is_needed(command) { Some(self.placing.lock().await) } else { None };
+        let mut results = self.commit_all(&[self.seated(command).await], clock::tick()).await;
         results.pop().expect("each command has a result")
     }
 
@@ -166,7 +202,7 @@ impl Controller {
         commands: &[Command],
         decided: Tick,
     ) -> Vec<Result<Applied, ProposeError>> {
-        // A failover must not wait for an upgrade: with an older config server it stays on its timeline.
+        // A forced promotion begins a timeline only if all config servers can read that command: a failover must not wait for an upgrade.
         let proposed = Vec::from_iter(commands.iter().map(|command| {
             let branching = command.on_new_timeline().filter(|it| self.is_readable_by_all(it));
             branching.unwrap_or_else(|| command.clone())
@@ -182,7 +218,7 @@ impl Controller {
         results
     }
 
-    /// Remembers what the leader alone needs of a command that was committed.
+    /// Logs the event of a committed command, and notes when a promotion begins and ends.
     fn note(&self, command: &Command, applied: &Applied, decided: Tick) {
         let noted = self.with(|state, observed, now| {
             match (command, applied.event) {
@@ -191,9 +227,11 @@ impl Controller {
                     observed.shards.entry(*shard).or_default().moving = Some(moving);
                 }
                 (Command::CompleteMove { event, .. }, _) => {
-                    for shard in observed.shards.values_mut() {
-                        shard.moving = shard.moving.filter(|moving| moving.event != *event);
-                    }
+                    let shard =
+                        state.event(*event).and_then(|it| observed.shards.get_mut(&it.shard?));
+                    shard
+                        .into_iter()
+                        .for_each(|it| _ = it.moving.take_if(|moving| moving.event == *event));
                 }
                 _ => {}
             }

@@ -8,13 +8,15 @@ use std::collections::BTreeMap;
 
 use api::{GlobalStatus, LatestMetrics, MetricsReport, RecoveryStatus};
 use base::UnixMs;
+use base::metric::Kind;
 use metrics::UNKNOWN;
 use planner::state::State;
 
+use super::measure::Measure;
+use super::regions;
 use super::row::{self, Row, Subject};
-use super::track::{Ahead, Recent, Track, differences};
+use super::track::{Ahead, Recent, Track, middle};
 use super::whole::{self, Rows};
-use super::{measure, regions};
 
 /// How long after its end a second is taken as complete, ms: agents report once a second.
 const LATE_MS: u64 = 1_500;
@@ -28,6 +30,10 @@ const FORGET_MS: u64 = 60_000;
 pub(super) struct Live {
     /// When it began to listen.
     since: UnixMs,
+    /// The seconds that one row covers.
+    step: u64,
+    /// How far the clock in the middle of all hosts is ahead of this server's clock, ms.
+    middle_clock_ms: Option<i64>,
     tracks: BTreeMap<String, Track>,
     /// By who reports.
     clocks: BTreeMap<String, Ahead>,
@@ -44,7 +50,7 @@ pub(super) struct Live {
 
 impl Live {
     pub(super) fn new(now: UnixMs) -> Live {
-        Live { since: now, ..Live::default() }
+        Live { since: now, step: 1, ..Live::default() }
     }
 
     /// Takes in a report of `source`, which may speak for the subjects that `is_its` names.
@@ -74,7 +80,7 @@ impl Live {
                 self.tracks.insert(sample.subject.clone(), track);
                 continue;
             };
-            for (second, row) in track.hear(sample.process, at, row) {
+            for (second, row) in track.hear(sample.process, (at, self.step), row) {
                 if second > self.done {
                     self.coming.entry(second).or_default().insert(sample.subject.clone(), row);
                 }
@@ -83,13 +89,37 @@ impl Live {
     }
 
     fn compare_clocks(&self, source: &str, row: &mut [u64]) {
-        let is_host = |name: &str| matches!(Subject::parse(name), Some(Subject::Host(_)));
-        let hosts = self.clocks.iter().filter(|(name, _)| is_host(name));
-        let clocks = hosts.map(|(name, clock)| (clock.ms, name.as_str())).collect();
-        let own = differences(clocks).into_iter().find(|(name, _)| *name == source);
-        if let (Some((_, ms)), Some(place)) = (own, row::place("clock_ahead_ms")) {
-            row[place] = ms;
+        if let (Some(own), Some(place)) = (self.clocks.get(source), row::place("clock_ahead_ms")) {
+            row[place] = own.ms.abs_diff(self.middle_clock_ms.unwrap_or(own.ms));
         }
+    }
+
+    /// Whether a report of `source` would come too soon after its last report. An older agent reports each second in any cluster.
+    pub(super) fn is_early(&self, source: &str, now: UnixMs) -> bool {
+        let heard = self.clocks.get(source).map(|clock| now.0.abs_diff(clock.heard));
+        self.step > 1 && heard.is_some_and(|ms| ms + 500 < self.step * 1_000)
+    }
+
+    pub(super) fn step(&self) -> u64 {
+        self.step
+    }
+
+    /// The start of the newest row that is done.
+    pub(super) fn done(&self) -> u64 {
+        self.done
+    }
+
+    pub(super) fn set_step(&mut self, step: u64) {
+        if std::mem::replace(&mut self.step, step) != step {
+            self.tracks.values_mut().for_each(Track::change_step);
+            self.coming.clear();
+            tracing::info!(seconds = step, "metrics are kept in other steps from now on");
+        }
+    }
+
+    /// A row is done two steps after its start, and is the newest row for another step.
+    fn is_fresh(&self, at: u64, now: UnixMs) -> bool {
+        now.0.abs_diff(at) <= FRESH_MS + (self.step - 1) * 3_000
     }
 
     /// What the leader knows of archives and backups, by instance; nothing elsewhere.
@@ -104,7 +134,13 @@ impl Live {
 
     /// The seconds that are over, with the rows of instances.
     pub(super) fn finish(&mut self, state: &State, now: UnixMs) -> Vec<(u64, Rows)> {
-        let last = (now.0.saturating_sub(LATE_MS) / 1_000).saturating_sub(1);
+        let last = (now.0.saturating_sub(LATE_MS) / 1_000).saturating_sub(2 * self.step - 1);
+        let last = last - last % self.step;
+        let hosts = self
+            .clocks
+            .iter()
+            .filter(|(name, _)| matches!(Subject::parse(name), Some(Subject::Host(_))));
+        self.middle_clock_ms = middle(hosts.map(|(_, clock)| clock.ms).collect());
         // Where the clock was set back there are rows of a time that is still to come.
         self.coming.retain(|second, _| *second <= now.seconds());
         let mut finished = Vec::new();
@@ -122,12 +158,16 @@ impl Live {
                 rows.insert(subject, row);
             }
             for (subject, row) in &rows {
-                self.recent.entry(subject.clone()).or_default().push(second, row.clone());
+                self.recent
+                    .entry(subject.clone())
+                    .or_default()
+                    .push((second, self.step), row.clone());
             }
             finished.push((second, rows));
         }
-        self.done = last;
-        self.forget(now);
+        if std::mem::replace(&mut self.done, last) != last {
+            self.forget(now);
+        }
         finished
     }
 
@@ -154,17 +194,23 @@ impl Live {
         self.recent.retain(|_, recent| is_known(recent));
     }
 
-    /// The newest metrics of all subjects that report.
-    pub(super) fn latest(&self, now: UnixMs) -> LatestMetrics {
+    /// The newest values of these measures, for the subjects that report and are wanted.
+    pub(super) fn latest(
+        &self,
+        now: UnixMs,
+        is_wanted: impl Fn(&str) -> bool,
+        wanted: &[&Measure],
+    ) -> LatestMetrics {
         let measures = |(name, recent): (&String, &Recent)| {
-            let (second, row) = recent.newest()?;
+            let (second, row) = recent.newest().filter(|_| is_wanted(name))?;
             let subject = Subject::parse(name)?;
-            let has = |measure: &&measure::Measure| subject.has(measure.metric);
-            let value = |place: usize| known(row[place]);
-            let count = |place: usize| recent.sum(place) as f64;
-            let measures = measure::all().iter().filter(has);
-            let measures = measures.filter_map(|it| Some((it.name.clone(), it.of(value, count)?)));
-            is_fresh((second + 1) * 1_000, now).then(|| (name.clone(), measures.collect()))
+            let measure = |measure: &&Measure| {
+                let seconds = if measure.metric.kind == Kind::Gauge { 1 } else { recent.step() };
+                let value = |place: usize| known(row[place]).map(|value| value / seconds as f64);
+                Some((measure.name.clone(), measure.of(value, |place| recent.sum(place) as f64)?))
+            };
+            let measures = wanted.iter().filter(|it| subject.has(it.metric)).filter_map(measure);
+            self.is_fresh((second + 1) * 1_000, now).then(|| (name.clone(), measures.collect()))
         };
         let subjects = self.recent.iter().filter_map(measures).collect();
         LatestMetrics { at_ms: now.0, subjects }
@@ -173,10 +219,10 @@ impl Live {
     /// What processes and hosts said last, counters from their start: by subject, if it was heard of in the last seconds. Of instances
     /// their last second.
     pub(super) fn told(&self, now: UnixMs) -> impl Iterator<Item = (&str, &Row)> {
-        let tracks = self.tracks.iter().filter(move |(_, track)| is_fresh(track.at, now));
+        let tracks = self.tracks.iter().filter(move |(_, track)| self.is_fresh(track.at, now));
         let instances = self.recent.iter().filter_map(move |(name, recent)| {
             let (second, row) = recent.newest()?;
-            let is_told = is_fresh(second * 1_000, now) && !self.tracks.contains_key(name);
+            let is_told = self.is_fresh(second * 1_000, now) && !self.tracks.contains_key(name);
             is_told.then_some((name.as_str(), row))
         });
         tracks.map(|(name, track)| (name.as_str(), &track.newest)).chain(instances)
@@ -184,13 +230,9 @@ impl Live {
 
     /// Whether a process or host was heard of in the last seconds. `None`: it is too early to say.
     pub(super) fn is_heard(&self, subject: &str, now: UnixMs) -> Option<bool> {
-        let is_heard = self.tracks.get(subject).is_some_and(|track| is_fresh(track.at, now));
-        (is_heard || !is_fresh(self.since.0, now)).then_some(is_heard)
+        let is_heard = self.tracks.get(subject).is_some_and(|track| self.is_fresh(track.at, now));
+        (is_heard || !self.is_fresh(self.since.0, now)).then_some(is_heard)
     }
-}
-
-fn is_fresh(at: u64, now: UnixMs) -> bool {
-    now.0.abs_diff(at) <= FRESH_MS
 }
 
 fn known(number: u64) -> Option<f64> {
@@ -206,6 +248,27 @@ mod tests {
     use super::*;
 
     const START: u64 = 1_797_854_400_000;
+
+    fn all(live: &Live, now: UnixMs) -> LatestMetrics {
+        live.latest(now, |_| true, &Vec::from_iter(crate::metrics::measure::all()))
+    }
+
+    #[test]
+    fn a_fleet_has_longer_rows_with_the_same_rates() {
+        let (mut live, state, mut rows) = (Live::new(UnixMs(START)), state(), Vec::new());
+        live.set_step(10);
+        for at in (START..START + 60_000).step_by(1_000).map(|at| at + 300) {
+            if !live.is_early("host/a", UnixMs(at)) {
+                live.hear("host/a", &report(at, 0), UnixMs(at), |_| true);
+            }
+            rows.extend(
+                live.finish(&state, UnixMs(at)).iter().map(|(second, _)| second - START / 1_000),
+            );
+            let reads = all(&live, UnixMs(at)).subjects.get("node-1").map(|it| it["commands_read"]);
+            assert_eq!(reads, (!rows.is_empty()).then_some(100.0), "{}", at - START);
+        }
+        assert_eq!(rows, [10, 20, 30]);
+    }
 
     /// One instance, whose master is node-1 on host a.
     fn state() -> State {
@@ -241,7 +304,7 @@ mod tests {
 
     #[test]
     fn the_newest_metrics_are_those_of_the_last_seconds() {
-        let (mut live, state) = (Live::default(), state());
+        let (mut live, state) = (Live::new(UnixMs(0)), state());
         let mut seconds = Vec::new();
         for at in (START..START + 10_000).step_by(1_000).map(|at| at + 300) {
             live.hear("host/a", &report(at, 5_000), UnixMs(at + 2), |_| true);
@@ -250,7 +313,7 @@ mod tests {
         }
         assert_eq!(seconds, [1, 2, 3, 4, 5, 6, 7]);
         let now = UnixMs(START + 9_700);
-        let latest = live.latest(now);
+        let latest = all(&live, now);
         for subject in ["node-1", "instance/shop"] {
             let measures = &latest.subjects[subject];
             let reads = measures["commands_read"];
@@ -268,7 +331,7 @@ mod tests {
         assert_eq!(live.is_heard("node-1", now), Some(true));
         // Then it is silent.
         let later = UnixMs(START + 30_000);
-        assert!(live.latest(later).subjects.is_empty() && live.told(later).next().is_none());
+        assert!(all(&live, later).subjects.is_empty() && live.told(later).next().is_none());
         assert_eq!(live.is_heard("node-1", later), Some(false));
         live.finish(&state, UnixMs(START + 100_000));
         assert!(live.tracks.is_empty() && live.recent.is_empty() && live.clocks.is_empty());
@@ -287,7 +350,7 @@ mod tests {
 
     #[test]
     fn the_leader_knows_how_far_an_archive_lags() {
-        let (mut live, state) = (Live::default(), state());
+        let (mut live, state) = (Live::new(UnixMs(0)), state());
         let recovery = json!({"to_ms": START, "lag_ms": 40, "newest_verified": START - 60_000});
         let recovery = serde_json::from_value(recovery).expect("a recovery status");
         live.note_recovery(BTreeMap::from([("shop".to_owned(), recovery)]));
@@ -295,7 +358,7 @@ mod tests {
             live.hear("host/a", &report(at, 0), UnixMs(at), |subject| subject == "node-1");
             live.finish(&state, UnixMs(at));
         }
-        let latest = live.latest(UnixMs(START + 5_000)).subjects;
+        let latest = all(&live, UnixMs(START + 5_000)).subjects;
         assert_eq!(latest["instance/shop"]["archive_lag_ms"], 40.0);
         assert_eq!(latest["instance/shop"]["backup_age_seconds"], 64.0);
         assert!(!latest.contains_key("host/a"), "it is not for this one to say");

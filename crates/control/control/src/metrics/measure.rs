@@ -1,6 +1,7 @@
 //! Measures: the named values that users, charts and alarms query, such as `keys`, `hits` (a second), `latency_read_us_p99`.
 //! Each metric has one measure. A histogram has one more measure for each percentile.
 
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use api::MetricName;
@@ -19,6 +20,7 @@ const PERCENTILES: [(&str, f64, &str); 3] = [
 pub(super) struct Measure {
     pub(super) name: String,
     pub(super) metric: &'static Metric,
+    places: Range<usize>,
     percentile: Option<f64>,
     about: String,
 }
@@ -38,18 +40,20 @@ pub(super) fn find(name: &str) -> Option<&'static Measure> {
 impl Measure {
     fn all_of(metric: &'static Metric) -> Vec<Measure> {
         let (name, about) = (metric.name.to_owned(), metric.about.to_owned());
+        let places = row::places(metric);
         if metric.kind != Kind::Histogram {
-            return vec![Measure { name, metric, percentile: None, about }];
+            return vec![Measure { name, metric, places, percentile: None, about }];
         }
         let part = |(end, part, text): (&str, f64, &str)| Measure {
             name: format!("{name}{end}"),
             metric,
+            places: places.clone(),
             percentile: Some(part),
             about: format!("{about}: {text}"),
         };
         let mut measures: Vec<Measure> = PERCENTILES.into_iter().map(part).collect();
         let about = format!("{about}: how many there were");
-        measures.insert(0, Measure { name, metric, percentile: None, about });
+        measures.insert(0, Measure { name, metric, places, percentile: None, about });
         measures
     }
 
@@ -80,7 +84,7 @@ impl Measure {
         value: impl Fn(usize) -> Option<f64>,
         count: impl Fn(usize) -> f64,
     ) -> Option<f64> {
-        let places = row::places(self.metric);
+        let places = self.places.clone();
         match self.percentile {
             Some(part) => percentile(part, places.map(count)),
             None => places.map(value).sum(),

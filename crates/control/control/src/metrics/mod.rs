@@ -7,6 +7,8 @@
 //!
 //! Every config server hears everything, so that each can answer, also while there is no leader. Nothing here may hold up or end a config
 //! server: a disk that hangs or a damaged file costs charts, and no more.
+//!
+//! A fleet has one row for several seconds: see [`Pace`]. The lock of `live` is then held for long, so callers use [`Pace::aside`].
 
 mod chart;
 mod exposition;
@@ -18,14 +20,17 @@ mod row;
 mod track;
 mod whole;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api::{
-    ApiError, ErrorCode, LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample,
+    ApiError, ErrorCode, GlobalStatus, LatestMetrics, MetricName, MetricsAnswer, MetricsReport,
+    MetricsSample, RecoveryStatus,
 };
 use axum::Router;
 use axum::extract::Request;
@@ -37,15 +42,14 @@ use futures_util::future::join_all;
 use live::Live;
 use metrics::Recorder;
 use planner::alarms::REFUSALS_TOTAL;
-use planner::global;
-use planner::state::State;
-use planner::status::status;
+use planner::state::{Instance, State};
+use planner::{backups, global};
 use row::Subject;
 use tokio::sync::mpsc;
 use whole::Rows;
 
 use crate::consensus::{Consensus, ServerId};
-use crate::controller::Controller;
+use crate::controller::{Controller, Pace};
 use crate::peers::Peers;
 
 /// The directory of the metrics, inside the directory of the config server.
@@ -58,7 +62,7 @@ const PART_OF_FREE: u64 = 10;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// How often the leader looks how far archives lag.
-const LOOK_AT_ARCHIVES: u32 = 5;
+const LOOK_AT_ARCHIVES: u64 = 5;
 /// Another config server hears a report within this, or not at all.
 const TELL: Duration = Duration::from_secs(1);
 /// Seconds that wait for the disk; more are not written.
@@ -72,6 +76,8 @@ pub(crate) struct Metrics {
     /// That of this config server.
     dir: PathBuf,
     live: Mutex<Live>,
+    /// The result of [`Metrics::latest_for_alarms`], with the start of its newest row. Locked after `live`.
+    for_alarms: Mutex<Option<(u64, Arc<LatestMetrics>)>>,
     /// `None`: the directory of the metrics cannot be used, so there are no charts.
     recorder: Arc<tokio::sync::Mutex<Option<Recorder>>>,
     /// Requests to the REST API since the start.
@@ -101,6 +107,7 @@ impl Metrics {
         Ok(Arc::new(Metrics {
             dir: dir.to_owned(),
             live: Mutex::new(Live::new(clock::unix_ms())),
+            for_alarms: Mutex::new(None),
             recorder: Arc::new(tokio::sync::Mutex::new(recorder)),
             requests: AtomicU64::new(0),
             bytes: AtomicU64::new(own::size(dir)),
@@ -149,22 +156,57 @@ impl Metrics {
         }
     }
 
-    /// The newest metrics of all subjects. No value is older than 10 s.
-    pub(crate) fn latest(&self) -> LatestMetrics {
-        self.live().latest(clock::unix_ms())
+    /// Whether the next report of this host is not due yet, and need not be read.
+    pub(crate) fn is_early(&self, host: &str) -> bool {
+        self.live().is_early(&format!("host/{host}"), clock::unix_ms())
     }
 
-    /// The same with [`REFUSALS_TOTAL`]: a look may miss the second in which a write was refused.
-    pub(crate) fn latest_for_alarms(&self) -> LatestMetrics {
+    /// The newest metrics. `of` and `names` are lists with commas, as in [`api::routes::LATEST_METRICS`]; empty: all.
+    pub(crate) fn latest(&self, state: &State, of: &str, names: &str) -> LatestMetrics {
+        let list = |text: &str| {
+            BTreeSet::from_iter(text.split(',').filter(|it| !it.is_empty()).map(str::to_owned))
+        };
+        let (mut subjects, names) = (list(of), list(names));
+        for instance in
+            list(of).iter().filter_map(|it| state.instances.get(it.strip_prefix("instance/")?))
+        {
+            subjects.extend(state.nodes_in(instance).map(|node| node.id.to_string()));
+            subjects.extend(state.proxies_of(&instance.name).map(|proxy| proxy.id.to_string()));
+        }
+        let is_wanted = |subject: &str| {
+            let kind = subject.split_inclusive('/').next().unwrap_or_default();
+            subjects.is_empty() || subjects.contains(subject) || subjects.contains(kind)
+        };
+        let measures =
+            measure::all().iter().filter(|it| names.is_empty() || names.contains(&it.name));
+        self.live().latest(clock::unix_ms(), is_wanted, &Vec::from_iter(measures))
+    }
+
+    /// The CPU time of each node in a second, us.
+    pub(crate) fn cpu_of_nodes(&self) -> BTreeMap<NodeId, f64> {
+        let wanted = Vec::from_iter(measure::find("cpu_us"));
+        let latest = self.live().latest(clock::unix_ms(), |it| it.starts_with("node-"), &wanted);
+        let nodes = latest.subjects.into_iter();
+        nodes
+            .filter_map(|(node, values)| Some((node.parse().ok()?, *values.get("cpu_us")?)))
+            .collect()
+    }
+
+    /// All newest metrics, with [`REFUSALS_TOTAL`]: a look may miss the second in which a write was refused.
+    pub(crate) fn latest_for_alarms(&self) -> Arc<LatestMetrics> {
         let (live, now) = (self.live(), clock::unix_ms());
-        let mut latest = live.latest(now);
+        let mut kept = self.for_alarms.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, latest)) = kept.as_ref().filter(|(done, _)| *done == live.done()) {
+            return Arc::clone(latest);
+        }
+        let mut latest = live.latest(now, |_| true, &Vec::from_iter(measure::all()));
         for (subject, row) in live.told(now) {
             let total = row::place("memory_refusals").map_or(0, |place| row[place]);
             if let Some(measures) = latest.subjects.get_mut(subject) {
                 measures.insert(REFUSALS_TOTAL.to_owned(), total as f64);
             }
         }
-        latest
+        Arc::clone(&kept.insert((live.done(), Arc::new(latest))).1)
     }
 
     /// All metrics that can be asked for.
@@ -229,24 +271,34 @@ impl Metrics {
         tokio::task::spawn_blocking(move || metrics.write_all(seconds));
         loop {
             // The state is not held longer than that: a change would have to copy it.
-            let finished = self.live().finish(&controller.consensus.state(), clock::unix_ms());
-            for second in finished {
-                // A disk that hangs for longer leaves a gap in the charts.
-                let _ = to_disk.try_send(second);
-            }
+            let (metrics, state, to_disk) =
+                (Arc::clone(self), controller.consensus.state(), to_disk.clone());
+            let pace = Pace::of(&state);
+            let finish = move || {
+                let mut live = metrics.live();
+                live.set_step(pace.metrics_seconds());
+                for (second, rows) in live.finish(&state, clock::unix_ms()) {
+                    // A disk that hangs for longer leaves a gap in the charts.
+                    let _ = to_disk.try_send((second..second + live.step(), rows));
+                }
+            };
+            pace.aside(finish).await;
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
     /// Reports of this process, to itself and to the other config servers.
-    async fn measure(&self, controller: &Controller, peers: &Peers) {
+    async fn measure(self: &Arc<Metrics>, controller: &Controller, peers: &Peers) {
         let process = clock::unix_ms().0;
         let consensus = &controller.consensus;
-        for count in 0_u32.. {
-            if count.is_multiple_of(LOOK_AT_ARCHIVES) {
-                self.look_at_archives(controller);
-            }
-            self.look_at_regions(controller);
+        for count in 0_u64.. {
+            let pace = controller.pace();
+            let recovery = match count.is_multiple_of(LOOK_AT_ARCHIVES.max(pace.metrics_seconds()))
+            {
+                true => Some(recovery_of_instances(controller).await),
+                false => None,
+            };
+            let globals = globals(controller);
             let servers = consensus.servers();
             let subject = own_name(consensus);
             let counted = [("requests", &self.requests), ("state_bytes", &self.bytes)];
@@ -258,7 +310,14 @@ impl Metrics {
                 at_ms: clock::unix_ms(),
                 samples: vec![MetricsSample { subject, process, values }],
             };
-            self.hear_server(&report);
+            let (metrics, own) = (Arc::clone(self), report.clone());
+            let note = move || {
+                metrics.hear_server(&own);
+                let mut live = metrics.live();
+                recovery.into_iter().for_each(|recovery| live.note_recovery(recovery));
+                live.note_globals(globals);
+            };
+            pace.aside(note).await;
             let others = servers.members.iter().filter(|(id, _)| **id != servers.own_id);
             let tell = |(_, address): (&ServerId, &String)| {
                 let request = peers.request(api::routes::SERVER_METRICS, address);
@@ -271,31 +330,15 @@ impl Metrics {
         }
     }
 
-    fn look_at_archives(&self, controller: &Controller) {
-        let known = controller.with(|state, observed, now| {
-            let instances = status(state, observed, now).instances.into_iter();
-            instances.filter_map(|it| Some((it.name, it.recovery?))).collect()
-        });
-        // Others than the leader have not heard of them.
-        self.live().note_recovery(known.unwrap_or_default());
-    }
-
-    fn look_at_regions(&self, controller: &Controller) {
-        let known = controller.with(|state, observed, now| {
-            let instances = state.globals.keys();
-            instances.filter_map(|name| global::view::status(state, observed, name, now)).collect()
-        });
-        self.live().note_globals(known.unwrap_or_default());
-    }
-
     /// Writes one second after the other, until the sender is gone. All that may wait for the disk is done here.
-    fn write_all(&self, mut seconds: mpsc::Receiver<(u64, Rows)>) {
+    fn write_all(&self, mut seconds: mpsc::Receiver<(Range<u64>, Rows)>) {
         let (mut minute, mut was_well) = (0, true);
-        while let Some((second, rows)) = seconds.blocking_recv() {
+        while let Some((step, rows)) = seconds.blocking_recv() {
+            let second = step.start;
             let mut recorder = self.recorder.blocking_lock();
             let Some(recorder) = recorder.as_mut() else { continue };
             let rows = rows.iter().map(|(subject, row)| (subject.as_str(), &**row));
-            let mut written = recorder.add(second, rows);
+            let mut written = recorder.add_step(step, rows);
             if second / 60 != minute {
                 minute = second / 60;
                 written = written.and(self.bound(recorder));
@@ -315,6 +358,25 @@ impl Metrics {
         let free = system.f_bavail.saturating_mul(system.f_frsize);
         recorder.bound(BYTES_MAX.min((free + recorder.bytes()) / PART_OF_FREE))
     }
+}
+
+/// Empty unless this server leads.
+async fn recovery_of_instances(controller: &Controller) -> BTreeMap<String, RecoveryStatus> {
+    let known = controller.survey(|state, observed, now| {
+        let status =
+            |it: &Instance| Some((it.name.clone(), backups::status(state, observed, it, now)?));
+        state.instances.values().filter_map(status).collect()
+    });
+    known.await.unwrap_or_default()
+}
+
+/// Empty unless this server leads.
+fn globals(controller: &Controller) -> Vec<GlobalStatus> {
+    let known = controller.with(|state, observed, now| {
+        let instances = state.globals.keys();
+        instances.filter_map(|name| global::view::status(state, observed, name, now)).collect()
+    });
+    known.unwrap_or_default()
 }
 
 /// The subject that this config server is.

@@ -60,7 +60,10 @@ pub(super) fn places(metric: &Metric) -> Range<usize> {
 
 /// Every metric with its places.
 pub(super) fn all() -> impl Iterator<Item = (&'static Metric, Range<usize>)> {
-    METRICS.iter().map(|metric| (metric, places(metric)))
+    METRICS.iter().scan(0, |next, metric| {
+        *next += count(metric);
+        Some((metric, *next - count(metric)..*next))
+    })
 }
 
 /// For the files: one name for each place.

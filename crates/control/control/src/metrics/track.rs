@@ -7,6 +7,8 @@
 //!
 //! Reports do not come at the beginning of a second. What counters were then lies between two reports, on a straight line: so no increase is
 //! lost or counted twice, and a chart has no teeth.
+//!
+//! In a fleet, a row covers a `step` of several seconds, and begins at a multiple of that step.
 
 use std::collections::VecDeque;
 
@@ -34,9 +36,19 @@ impl Track {
         Track { process, at, newest: report, begun: None }
     }
 
-    /// Takes in a report, and returns the seconds that are complete with it.
-    pub(super) fn hear(&mut self, process: u64, at: u64, mut report: Row) -> Vec<(u64, Row)> {
-        if at.abs_diff(self.at) > SILENT_MS_MAX || process != self.process {
+    /// Drops the row that has begun, because the next rows have another length.
+    pub(super) fn change_step(&mut self) {
+        self.begun = None;
+    }
+
+    /// Takes in a report, and returns the rows that are complete with it.
+    pub(super) fn hear(
+        &mut self,
+        process: u64,
+        (at, step): (u64, u64),
+        mut report: Row,
+    ) -> Vec<(u64, Row)> {
+        if at.abs_diff(self.at) > SILENT_MS_MAX + (step - 1) * 2_000 || process != self.process {
             *self = Track::new(process, at, report);
             return Vec::new();
         }
@@ -49,7 +61,7 @@ impl Track {
             return Vec::new();
         }
         let mut complete = Vec::new();
-        for second in self.at / 1_000 + 1..=at / 1_000 {
+        for second in (self.at / 1_000 + 1..=at / 1_000).filter(|it| it.is_multiple_of(step)) {
             let counters = self.counters_at(second * 1_000, at, &report);
             let before = self.begun.replace((second, counters));
             if let (Some((begun, before)), Some((_, now))) = (before, &self.begun) {
@@ -130,11 +142,10 @@ impl Ahead {
     }
 }
 
-/// By how much each clock differs from that in the middle.
-pub(super) fn differences(mut clocks: Vec<(i64, &str)>) -> Vec<(&str, u64)> {
+/// The clock in the middle.
+pub(super) fn middle(mut clocks: Vec<i64>) -> Option<i64> {
     clocks.sort_unstable();
-    let middle = clocks.get(clocks.len() / 2).map_or(0, |(ms, _)| *ms);
-    clocks.into_iter().map(|(ms, host)| (host, ms.abs_diff(middle))).collect()
+    clocks.get(clocks.len() / 2).copied()
 }
 
 /// Keeps the buckets of the last few seconds: so many commands make a percentile that means something.
@@ -142,13 +153,20 @@ pub(super) fn differences(mut clocks: Vec<(i64, &str)>) -> Vec<(&str, u64)> {
 pub(super) struct Recent {
     /// Seconds with their rows, the newest last.
     rows: VecDeque<(u64, Row)>,
+    /// The seconds that the newest row covers.
+    step: u64,
 }
 
 /// Seconds whose commands count for the newest percentiles.
 const RECENT_SECONDS: u64 = 5;
 
 impl Recent {
-    pub(super) fn push(&mut self, second: u64, row: Row) {
+    pub(super) fn step(&self) -> u64 {
+        self.step
+    }
+
+    pub(super) fn push(&mut self, (second, step): (u64, u64), row: Row) {
+        self.step = step;
         self.rows
             .retain(|(old, _)| (second.saturating_sub(RECENT_SECONDS) + 1..second).contains(old));
         self.rows.push_back((second, row));
@@ -191,7 +209,7 @@ mod tests {
         let mut all = Vec::new();
         // 100 hits a second, while reports come early and late.
         for at in [11_300_u64, 12_290, 13_350, 14_010, 14_990, 17_300, 18_300] {
-            all.extend(track.hear(1, at, report((at - 10_300) / 10 + 1_000, at)));
+            all.extend(track.hear(1, (at, 1), report((at - 10_300) / 10 + 1_000, at)));
         }
         let all = shown(&all);
         assert_eq!(
@@ -207,24 +225,24 @@ mod tests {
     fn a_new_process_counts_from_its_own_start() {
         for (process, hits) in [(2, 5_000), (1, 50)] {
             let mut track = Track::new(1, 1_000, report(1_000, 1));
-            assert!(track.hear(1, 2_000, report(1_100, 1)).is_empty());
-            assert_eq!(shown(&track.hear(1, 3_000, report(1_200, 1))), [(2, 100, 1)]);
-            assert!(track.hear(process, 4_000, report(hits, 1)).is_empty());
-            assert!(track.hear(process, 5_000, report(hits + 7, 1)).is_empty());
-            assert_eq!(shown(&track.hear(process, 6_000, report(hits + 9, 1))), [(5, 2, 1)]);
+            assert!(track.hear(1, (2_000, 1), report(1_100, 1)).is_empty());
+            assert_eq!(shown(&track.hear(1, (3_000, 1), report(1_200, 1))), [(2, 100, 1)]);
+            assert!(track.hear(process, (4_000, 1), report(hits, 1)).is_empty());
+            assert!(track.hear(process, (5_000, 1), report(hits + 7, 1)).is_empty());
+            assert_eq!(shown(&track.hear(process, (6_000, 1), report(hits + 9, 1))), [(5, 2, 1)]);
         }
     }
 
     #[test]
     fn silence_is_a_gap_and_what_is_left_out_is_as_it_was() {
         let mut track = Track::new(1, 1_000, report(1_000, 1));
-        track.hear(1, 2_000, report(1_100, 1));
-        assert_eq!(shown(&track.hear(1, 3_000, report(0, 0))), [(2, 0, 0)]);
-        assert!(track.hear(1, 2_500, report(1_150, 3)).is_empty());
-        assert_eq!(shown(&track.hear(1, 4_000, report(1_300, 3))), [(3, 200, 3)]);
-        assert!(track.hear(1, 60_000, report(9_000, 4)).is_empty());
-        track.hear(1, 61_000, report(9_001, 4));
-        assert_eq!(shown(&track.hear(1, 62_000, report(9_003, 4))), [(61, 2, 4)]);
+        track.hear(1, (2_000, 1), report(1_100, 1));
+        assert_eq!(shown(&track.hear(1, (3_000, 1), report(0, 0))), [(2, 0, 0)]);
+        assert!(track.hear(1, (2_500, 1), report(1_150, 3)).is_empty());
+        assert_eq!(shown(&track.hear(1, (4_000, 1), report(1_300, 3))), [(3, 200, 3)]);
+        assert!(track.hear(1, (60_000, 1), report(9_000, 4)).is_empty());
+        track.hear(1, (61_000, 1), report(9_001, 4));
+        assert_eq!(shown(&track.hear(1, (62_000, 1), report(9_003, 4))), [(61, 2, 4)]);
     }
 
     #[test]
@@ -241,9 +259,8 @@ mod tests {
 
     #[test]
     fn a_clock_is_compared_with_most() {
-        let clocks = vec![(5, "a"), (-60_000, "b"), (0, "c")];
-        assert_eq!(differences(clocks), [("b", 60_000), ("c", 0), ("a", 5)]);
-        assert_eq!(differences(vec![(77, "a")]), [("a", 0)]);
+        assert_eq!(middle(vec![5, -60_000, 0]), Some(0));
+        assert_eq!(middle(vec![77]), Some(77));
     }
 
     #[test]
@@ -251,14 +268,14 @@ mod tests {
         let mut recent = Recent::default();
         let hits = row::place(HITS).expect("a metric");
         for second in 1..=9 {
-            recent.push(second, report(second, 0));
+            recent.push((second, 1), report(second, 0));
         }
         assert_eq!(
             (recent.sum(hits), recent.newest().map(|(at, _)| at)),
             (5 + 6 + 7 + 8 + 9, Some(9))
         );
         // After a clock was set back the seconds before it do not count.
-        recent.push(3, report(1, 0));
+        recent.push((3, 1), report(1, 0));
         assert_eq!(recent.sum(hits), 1);
     }
 }

@@ -8,12 +8,14 @@
 //!
 //! A new leader starts each task at the committed phase, so the function of a phase must be safe to run again.
 
+pub(crate) mod autoscaling;
 pub(crate) mod backup;
 pub(crate) mod cutover;
 pub(crate) mod erase;
 pub(crate) mod global;
 pub(crate) mod lost_shard;
 pub(crate) mod migration;
+pub(crate) mod rebalance;
 mod resize;
 pub(crate) mod restore;
 mod restore_file;

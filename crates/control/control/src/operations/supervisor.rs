@@ -8,14 +8,15 @@ use base::Tick;
 use planner::global::phase::GlobalPhase;
 use planner::migration::model::{MigrationChange, MigrationPhase};
 use planner::operations::model::{Operation, Outcome, Phase};
+use planner::placement::model::PlacementChange;
 use planner::state::{Command, State};
 use planner::zones::model::ZoneChange;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::runner::{Runner, conflict, is_interruption};
 use super::{
-    backup, cutover, global, lost_shard, migration, restore, restore_file, restore_keys, scale,
-    undo, upgrade, watch,
+    backup, cutover, global, lost_shard, migration, rebalance, restore, restore_file, restore_keys,
+    scale, undo, upgrade, watch,
 };
 use crate::controller::Controller;
 
@@ -137,6 +138,7 @@ async fn run_phase(runner: &Runner) -> Result<(), ApiError> {
             watch::edition(runner, *wanted, *before).await
         }
         Phase::Drain { host } => watch::drain(runner, host).await,
+        Phase::Rebalance(plan) => rebalance::watch(runner, plan).await,
         Phase::SwitchZones(switch) => watch::zones(runner, switch).await,
         Phase::Global { site, phase } => global::run(runner, site, phase).await,
         Phase::Upgrade | Phase::UpgradeBack { .. } => upgrade::step(runner).await,
@@ -157,6 +159,10 @@ fn take_back(runner: &Runner, state: &State, by: &str) -> Option<(Vec<Command>, 
             let undrain = Command::DrainHost { host: host.clone(), draining: false };
             let commands = Vec::from_iter(state.is_draining(host).then_some(undrain));
             Some((commands, format!("host {host} takes nodes again")))
+        }
+        Phase::Rebalance(_) => {
+            let left = "the nodes that have moved stay where they are".to_owned();
+            Some((vec![PlacementChange::CancelMoves.into()], left))
         }
         Phase::SwitchZones(switch) => {
             let undo = ZoneChange::Fail { zones: switch.before.clone() }.into();

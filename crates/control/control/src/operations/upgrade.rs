@@ -1,11 +1,13 @@
 //! Carries out an upgrade, or its way back. [`planner::upgrades`] chooses the steps.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::progress::Progress;
 use api::{ApiError, OperationKind, UpgradeStage};
 use base::clock;
+use futures_util::future::try_join_all;
 use planner::operations::model::{Operation, OperationCommand, Outcome, Phase};
 use planner::state::Command;
 use planner::upgrades::model::{Terms, Upgrade, UpgradeChange};
@@ -89,13 +91,19 @@ pub(super) async fn step(runner: &Runner) -> Result<(), ApiError> {
 }
 
 async fn advance(runner: &Runner, open: &Upgrade) -> Result<(), ApiError> {
-    let (mut pace, mut switchovers) = (Pace::new(clock::tick()), 0);
+    let (mut pace, mut attempts) = (Pace::new(clock::tick()), BTreeMap::new());
     loop {
         let next = match next(runner, open, &mut pace).await? {
-            Next::Switchover(command) if switchovers >= SWITCHOVERS_COUNT_MAX => {
-                let instead =
-                    plan::without_switchover(&runner.controller.consensus.state(), open, &command);
-                instead.unwrap_or(Next::Switchover(command))
+            Next::Switchover(commands) => {
+                let instead = commands.iter().find_map(|command| {
+                    let Command::StartSwitchover { shard, .. } = command else { return None };
+                    let count: &mut u32 = attempts.entry(*shard).or_default();
+                    *count += 1;
+                    let state = runner.controller.consensus.state();
+                    plan::without_switchover(&state, open, command)
+                        .filter(|_| *count > SWITCHOVERS_COUNT_MAX)
+                });
+                instead.unwrap_or(Next::Switchover(commands))
             }
             next => next,
         };
@@ -105,9 +113,11 @@ async fn advance(runner: &Runner, open: &Upgrade) -> Result<(), ApiError> {
                 let with = vec![UpgradeChange::Take(step).into()];
                 return runner.advance(runner.operation.phase.clone(), with).await;
             }
-            Next::Switchover(command) => {
-                switchovers += 1;
-                commit(&runner.controller, *command).await?;
+            Next::Switchover(commands) => {
+                try_join_all(
+                    commands.into_iter().map(|command| commit(&runner.controller, command)),
+                )
+                .await?;
             }
             Next::GoBack(why) => {
                 tracing::error!(why, "the upgrade goes back");

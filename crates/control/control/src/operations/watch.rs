@@ -1,6 +1,8 @@
 //! Operations whose work `reconcile` does: scaling, change of edition, drain, switch of zones, and import.
 //! Their task only waits for the result.
 
+use std::time::Duration;
+
 use api::progress::{self, Drain, Progress};
 use api::{ApiError, Edition, Ending, EventKind, ScaleRequest, SourceState};
 use base::Tick;
@@ -11,13 +13,16 @@ use planner::placement::proxies;
 use planner::resharding::scaling;
 use planner::restore::awaits_resize;
 use planner::state::{Command, State};
-use planner::status::{instance_status, status};
+use planner::status::{instance_status, status_of_host};
 use planner::zones;
 
 use super::runner::{Runner, conflict};
+use crate::controller::Pace;
 
-/// A status is costly, and hosts report many times a second. Without a commit, a status is built at most this often, ms.
-const LOOK_EVERY_MS: u64 = 200;
+/// The time between two looks. A status is costly, and hosts report many times a second.
+pub(super) fn pause(pace: Pace) -> Duration {
+    Duration::from_millis(pace.sweep_pause_ms().max(200))
+}
 
 type Judged<T> = Result<Progress<T>, ApiError>;
 
@@ -28,7 +33,10 @@ pub(super) async fn until<T: Clone>(
     let mut last: Option<((Tick, u64), Progress<T>)> = None;
     let result = runner.until(|state, observed, now| {
         let fresh = last.take().filter(|((at, revision), _)| {
-            now.ms_since(*at) < LOOK_EVERY_MS && *revision == state.revision
+            // A fleet commits all the time, so only a small cluster looks again after each commit.
+            let pace = Pace::of(state);
+            Duration::from_millis(now.ms_since(*at)) < pause(pace)
+                && (*revision == state.revision || !pace.is_small())
         });
         let look = fresh.map_or_else(
             || judge(state, observed, now).map(|it| ((now, state.revision), it)),
@@ -124,7 +132,7 @@ pub(super) async fn drain(runner: &Runner, host: &str) -> Result<(), ApiError> {
         if state.hosts.get(host).is_some_and(|host| !host.draining) {
             return Ok(replaced(format!("host {host} was undrained meanwhile")));
         }
-        drain.judge(host, &status(state, observed, now), now).map(with_text)
+        drain.judge(host, &status_of_host(state, observed, host, now), now).map(with_text)
     })
     .await
 }

@@ -53,6 +53,7 @@ pub(super) struct App {
     pub(super) reports: Arc<LastReports>,
     /// For each host that may send a renewal: its last report, and its last orders without leases.
     pub(super) idle_hosts: Arc<Mutex<BTreeMap<String, (HostReport, HostOrders)>>>,
+    pub(super) sent_orders: Arc<super::sent_orders::SentOrders>,
     pub(super) routes: Routes,
     /// Metrics of the last 30 days.
     pub(super) metrics: Arc<Metrics>,

@@ -190,7 +190,7 @@ fn keep_to_caller(headers: &mut HeaderMap) {
 fn body_bytes_max(path: &str, is_known: bool) -> usize {
     match path {
         _ if !is_known => UNKNOWN_BYTES_MAX,
-        path if path.starts_with("/v1/raft/") => BODY_BYTES_MAX,
+        path if path.starts_with("/v1/raft/") => *BODY_BYTES_MAX,
         path if path.contains("/access") => access::BODY_BYTES_MAX,
         // The plan of a restore has the allow-list.
         "/v1/hosts/{host}/transfer" => access::BODY_BYTES_MAX,
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn bodies_are_as_long_as_their_route_needs() {
         for (path, is_known, expect) in [
-            ("/v1/raft/{message}", true, BODY_BYTES_MAX),
+            ("/v1/raft/{message}", true, *BODY_BYTES_MAX),
             ("/v1/access/groups/{name}", true, access::BODY_BYTES_MAX),
             ("/v1/instances/{name}/access", true, access::BODY_BYTES_MAX),
             ("/v1/instances", true, REQUEST_BYTES_MAX),

@@ -15,9 +15,10 @@ use std::time::Duration;
 use api::{CLUSTER_HEADER, Health, HealthWord, InstanceHealth, Live, Status, majority};
 use auth::Actor;
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use base::percent::encode_value;
 use planner::status::health::{Report, keep_instances, report};
 
 use super::app::App;
@@ -56,9 +57,9 @@ async fn look(
     headers: &HeaderMap,
 ) -> Result<Response, Failure> {
     let leader = app.controller.consensus.servers().leader_address();
-    let status = match (pages::whole_status(app), &leader) {
+    let status = match (pages::with_status(app, name, |status| status).await, &leader) {
         (Ok(status), _) => Some(status),
-        (Err(_), Some(leader)) => ask(app, leader).await,
+        (Err(_), Some(leader)) => ask(app, leader, name).await,
         (Err(_), None) => None,
     };
     let leader = leader.filter(|_| status.is_some() || app.has_majority());
@@ -91,9 +92,17 @@ async fn look(
 }
 
 /// What agents report is known to the leader alone.
-async fn ask(app: &App, leader: &str) -> Option<Status> {
-    let request = app.peers.request(api::routes::STATUS, leader).timeout(ASK_TIMEOUT);
-    request.send().await.ok()?.error_for_status().ok()?.json().await.ok()
+async fn ask(app: &App, leader: &str, instance: Option<&str>) -> Option<Status> {
+    let pace = app.controller.pace();
+    let (query, more_ms) = match instance {
+        Some(name) => (format!("?instance={}", encode_value(name)), 0),
+        None => (String::new(), 2 * pace.sweep_pause_ms()),
+    };
+    let request =
+        app.peers.call(Method::GET, leader, &format!("{}{query}", api::routes::STATUS.route.path));
+    let request = request.timeout(ASK_TIMEOUT + Duration::from_millis(more_ms));
+    let body = request.send().await.ok()?.error_for_status().ok()?.bytes().await.ok()?;
+    pace.aside(move || serde_json::from_slice(&body).ok()).await
 }
 
 /// Nobody can say whether clients are served. Masters go on as long as their replicas hear them.

@@ -1,30 +1,29 @@
 //! Hosts. The agents' side: report in, orders out. People's side: look, drain, remove.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    ApiError, CertificateRequest, ChangeHost, ErrorCode, HostOrders, HostReport, HostStatus,
-    MACHINE_HEADER, OperationKind, Renewal, Renewed, Settings, is_name,
+    ApiError, Capacity, CertificateRequest, ChangeHost, ErrorCode, HostOrders, HostReport,
+    HostStatus, MACHINE_HEADER, OperationKind, RebalancePlan, RebalanceRequest, Renewal, Renewed,
+    Settings, is_name,
 };
 use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
+use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use base::clock;
 use planner::config_recovery::outdated;
-use planner::global::kept_log;
 use planner::hosts::clocks;
 use planner::hosts::model::Speaker;
 use planner::operations::model::{Operation, Phase};
-use planner::orders::{instance_names, orders, proxy_orders, removals, trust_order};
+use planner::orders::{answer, trust_order};
+use planner::placement::capacity;
 use planner::state::{Command, State as DesiredState};
-use planner::upgrades::model::Service;
+use planner::status;
 use planner::users::model::PeopleChange;
-use planner::{access, backups, drills, status, upgrades};
 use serde::Deserialize;
-use tokio::sync::watch;
 use trust::{Issued, Role};
 
 use super::app::App;
@@ -33,11 +32,10 @@ use super::join::check_names;
 use super::stores;
 use crate::changes::commit::{commit, not_proposed};
 use crate::consensus::ProposeError;
-use crate::operations::runner;
+use crate::controller::Pace;
+use crate::operations::{rebalance, runner};
 
-/// How long a report is parked while there is nothing new to answer.
-const PARK: Duration = Duration::from_millis(100);
-/// The same while a switchover waits for a node of this host, or the choice of a master waits for its next answer.
+/// How long a report is parked while a switchover waits for a node of this host, or the choice of a master waits for its next answer.
 const PARK_HURRIED: Duration = Duration::from_millis(10);
 /// The same for the renewal of an idle host. A master then always has more than half of its lease left.
 const PARK_IDLE: Duration = Duration::from_millis(400);
@@ -80,12 +78,16 @@ pub(super) async fn sync(
             since.is_some_and(|since| now.ms_since(since) < HURRY_MS) || awaited == Some(node.id)
         })
     })?;
-    let pause = if is_hurried { PARK_HURRIED } else { PARK };
-    park(app.controller.consensus.watch(), report.revision, pause).await;
+    let pause = if is_hurried { PARK_HURRIED } else { controller.pace().park() };
+    controller.park(&host, report.revision, pause).await;
     let leases = controller.grant_leases(&host).await;
-    let orders = orders_for(&app, &report)?;
+    let mut orders = orders_for(&app, &report)?;
+    let is_held = report.held_nodes.is_some() && report.held_nodes == orders.nodes_version;
     if orders.may_renew {
         app.idle_hosts.lock().await.insert(host, (report, orders.clone()));
+    }
+    if is_held {
+        orders.nodes.clear();
     }
     Ok(Json(HostOrders { leases, ..orders }))
 }
@@ -104,9 +106,12 @@ pub(super) async fn renew(
         .ok_or_else(|| ApiError::new(ErrorCode::Stale, "the renewed report is not known here"))?;
     app.reports.renew(&host);
     controller.accept(&report)?;
+    let pace = controller.pace();
+    // In a fleet, a whole report would be parked about as long.
+    let is_ended_early = pace.park() < PARK_IDLE;
     tokio::select! {
-        () = park(controller.consensus.watch(), report.revision, PARK_IDLE) => {}
-        () = controller.active() => {}
+        () = controller.park(&host, report.revision, PARK_IDLE.max(pace.park())) => {}
+        () = controller.active(), if is_ended_early => {}
     }
     let leases = controller.grant_leases(&host).await;
     let orders = orders_for(&app, &report)?;
@@ -123,48 +128,19 @@ pub(super) async fn renew(
 
 /// The answer to a report, without leases.
 fn orders_for(app: &App, report: &HostReport) -> Result<HostOrders, ApiError> {
-    let (controller, host) = (&app.controller, &report.host);
-    let servers = super::drills::server_sockets(app);
+    let controller = &app.controller;
+    let (sockets, config_servers) =
+        (super::drills::server_sockets(app), controller.servers_to_ask());
     // Orders are made by the leader only, so that an agent never hears of a state that was left behind.
-    controller.with(|state, observed, now| {
-        let maps = observed.slot_maps.for_agent(state, host, &report.held_routes);
-        let access = access::for_agent(state, host, &report.held_access);
-        HostOrders {
-            revision: state.revision,
-            cluster: app.cluster,
-            secret: app.secret.to_string(),
-            nodes: orders(state, host)
-                .into_iter()
-                .map(|order| backups::with_cut(state, observed, order))
-                .map(|order| backups::with_wait(observed, order, now))
-                .map(|order| backups::with_protection(state, observed, order))
-                .map(|order| kept_log::with_confirmation(state, observed, order, now))
-                .map(|order| planner::orders::for_agent(order, &report.agent))
-                .chain(removals(state, report))
-                .collect(),
-            proxies: proxy_orders(state, host),
-            address: state.hosts.get(host).and_then(|host| host.place.address),
-            routed: planner::mastership::routed::addresses(state, host),
-            proxy_vips: planner::mastership::routed::proxy_vips(state, host),
-            routes: maps.new,
-            same_routes: maps.same,
-            access: access.new,
-            same_access: access.same,
-            config_servers: controller.servers_to_ask(),
-            trust: app.signer.as_ref().and_then(|_| trust_order(state)),
-            leases: Vec::new(),
-            may_renew: report.is_idle && controller.is_idle(),
-            drill: drills::order(state, observed, host, &servers, now),
-            top_keys: observed.top_keys.wanted(state, host),
-            unknown_nodes: state.unknown_nodes,
-            unsure: state.unsure.clone(),
-            instances: Some(instance_names(state)),
-            capabilities: state.capabilities.common,
-            program: upgrades::plan::order(state, &Service::Agent(host.clone())),
-            jobs: observed.work.tasks_of(host),
-            archived: backups::needs(state, observed, host),
-        }
-    })
+    let orders = controller.with(|state, observed, now| HostOrders {
+        secret: app.secret.to_string(),
+        config_servers,
+        trust: app.signer.as_ref().and_then(|_| trust_order(state)),
+        metrics_seconds: Pace::of(state).metrics_seconds(),
+        may_renew: report.is_idle && controller.is_idle(),
+        ..answer(state, observed, (report, &app.sent_orders.stated(state, report)), &sockets, now)
+    })?;
+    Ok(HostOrders { nodes_version: app.sent_orders.version(&report.host, &orders.nodes), ..orders })
 }
 
 /// Keeps the report for the preview of a takeover, whether this server leads or not.
@@ -250,13 +226,29 @@ async fn resume_if_older(app: &App, report: &HostReport) -> Result<(), ApiError>
     }
 }
 
-pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<HostStatus>>, Failure> {
-    Ok(Json(app.controller.with(|state, observed, now| status::hosts(state, observed, now))?))
+pub(super) async fn list(State(app): State<App>) -> Result<Response, Failure> {
+    Ok(app
+        .controller
+        .survey(|state, seen, now| Json(status::hosts(state, seen, now)).into_response())
+        .await?)
+}
+
+pub(super) async fn capacity(State(app): State<App>) -> Result<Json<Capacity>, Failure> {
+    Ok(Json(app.controller.survey(capacity::capacity).await?))
+}
+
+pub(super) async fn rebalance(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    body: Bytes,
+) -> Result<Json<RebalancePlan>, Failure> {
+    let request: RebalanceRequest = parse(&body)?;
+    Ok(Json(rebalance::order(&app.controller, request, &actor.who).await?))
 }
 
 fn find(app: &App, name: &str) -> Result<HostStatus, ApiError> {
-    let hosts = app.controller.with(|state, observed, now| status::hosts(state, observed, now))?;
-    let found = hosts.into_iter().find(|host| host.name == name);
+    let found =
+        app.controller.with(|state, seen, now| status::host_status(state, seen, name, now))?;
     found.ok_or_else(|| {
         ApiError::new(ErrorCode::NotFound, format!("there is no host {name:?}"))
             .hint("`pollux host list` shows them")
@@ -425,11 +417,4 @@ pub(super) async fn certify(
     let issued = signer.issue(&state, name, &request.public_key, latest);
     let issued = issued.map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))?;
     Ok(Json(issued))
-}
-
-/// Returns when the state is another than that of `revision`, or after a while.
-async fn park(mut state: watch::Receiver<Arc<DesiredState>>, revision: u64, pause: Duration) {
-    let news = async { state.wait_for(|state| state.revision != revision).await.is_ok() };
-    // Whether news came, the time is up or the server stops: the answer is made of what is known then.
-    drop(tokio::time::timeout(pause, news).await);
 }

@@ -10,9 +10,11 @@ use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use base::endpoint::VIP;
 use base::{Durability, RedisVersion, ShardId};
+use planner::capabilities::lacking;
 use planner::config_recovery::unknown;
 use planner::instances::model::{Limits, SpecChange};
 use planner::instances::settings;
@@ -34,9 +36,11 @@ use crate::changes::{fit, free};
 use crate::operations::global::forget_removed;
 use crate::operations::{cutover, restore, runner};
 
-pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<InstanceStatus>>, Failure> {
-    let status = app.controller.with(|state, observed, now| status(state, observed, now))?;
-    Ok(Json(status.instances))
+pub(super) async fn list(State(app): State<App>) -> Result<Response, Failure> {
+    let list = app
+        .controller
+        .survey(|state, seen, now| Json(status(state, seen, now).instances).into_response());
+    Ok(list.await?)
 }
 
 pub(super) async fn show(
@@ -46,7 +50,7 @@ pub(super) async fn show(
     Ok(Json(find(&app, &name)?))
 }
 
-fn find(app: &App, name: &str) -> Result<InstanceStatus, ApiError> {
+pub(super) fn find(app: &App, name: &str) -> Result<InstanceStatus, ApiError> {
     let found = app.controller.with(|state, observed, now| {
         Some(instance_status(state, observed, state.instances.get(name)?, now))
     })?;
@@ -71,14 +75,14 @@ pub(super) async fn create_from(
     let (source, import) = import.unzip();
     let command = creation(app, request.clone(), source).await?;
     if data_bytes > 0 {
-        fit::check_import(&app.controller, (&request.name, &command), data_bytes)?;
+        fit::check_import(&app.controller, (&request.name, &command), data_bytes).await?;
     }
     let command = free::kept_apart(&app.controller, command).await;
     let has_maxmemory = request.params.contains_key("maxmemory");
     let warnings = app.check(&request.name).of_creation(&command, has_maxmemory).await?;
     let proposed = match import {
         Some(import) => runner::begin_with(&app.controller, import, vec![command]).await,
-        None => app.controller.consensus.propose(command).await.map(|_| None),
+        None => app.controller.commit(&command).await.map(|_| None),
     };
     let operation = proposed.map_err(|error| not_proposed(&app.controller, error))?;
     Ok((
@@ -100,11 +104,12 @@ pub(super) async fn creation(
         .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
     params.iter().try_for_each(|(name, value)| changing::check_known(app, name, value))?;
     // During an upgrade, a new instance is like the existing instances.
+    let lacking = app.controller.survey(|state, observed, _| lacking(state, observed)).await?;
     for row in PARAMETERS.iter().filter(|row| row.former.is_some()) {
         // All releases know `activedefrag yes`, which became the default together with the bound of clients.
         let needed =
             capability_of(row.name, row.instance_default()).unwrap_or(Capability::ClientBound);
-        if changing::check_capability(app, needed, row.name).is_ok() {
+        if !lacking.has(needed) {
             params.entry(row.name.into()).or_insert_with(|| row.instance_default().into());
         }
     }
@@ -154,8 +159,7 @@ pub(super) fn summary(app: &App, name: &str) -> Result<InstanceSummary, ApiError
     let state = app.controller.consensus.state();
     let made = state.instances.get(name).ok_or_else(|| no_instance(name))?;
     let endpoint = state.endpoints(made).into_iter().next().unwrap_or_default();
-    let of_it = |node: &&planner::state::Node| made.shards.contains(&node.shard);
-    let nodes = state.nodes.values().filter(of_it).map(|node| node.id).collect();
+    let nodes = state.nodes_in(made).map(|node| node.id).collect();
     let (name, edition, shards) = (made.name.clone(), made.edition, made.shards.clone());
     Ok(InstanceSummary {
         name,
@@ -470,6 +474,7 @@ fn gone(name: String) -> (StatusCode, Json<InstanceStatus>) {
         restoring: None,
         vip: None,
         global: None,
+        autoscaling: None,
     };
     (StatusCode::ACCEPTED, Json(gone))
 }

@@ -1,6 +1,6 @@
 //! Metrics over time. Each config server receives all reports, and so answers by itself.
 
-use api::{ApiError, ErrorCode, LatestMetrics, MetricName, MetricsAnswer, MetricsReport, routes};
+use api::{ApiError, ErrorCode, MetricName, MetricsAnswer, MetricsReport, routes};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
@@ -45,8 +45,22 @@ async fn chart(
     Ok(Json(app.metrics.chart(chart).await?))
 }
 
-async fn latest(State(app): State<App>) -> Json<LatestMetrics> {
-    Json(app.metrics.latest())
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Selection {
+    of: String,
+    names: String,
+}
+
+async fn latest(
+    State(app): State<App>,
+    Query(Selection { of, names }): Query<Selection>,
+) -> Response {
+    let state = app.controller.consensus.state();
+    app.controller
+        .pace()
+        .aside(move || Json(app.metrics.latest(&state, &of, &names)).into_response())
+        .await
 }
 
 async fn names() -> Json<Vec<MetricName>> {
@@ -63,7 +77,8 @@ async fn exposition(State(app): State<App>, Query(whole): Query<Whole>) -> Respo
     let servers = app.controller.consensus.servers();
     let is_whole = whole.all.is_some() || servers.leader == Some(servers.own_id);
     let state = app.controller.consensus.state();
-    let text = app.metrics.exposition(&state, &own_name(&app.controller.consensus), is_whole);
+    let (own, pace) = (own_name(&app.controller.consensus), app.controller.pace());
+    let text = pace.aside(move || app.metrics.exposition(&state, &own, is_whole)).await;
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response()
 }
 
@@ -73,19 +88,25 @@ pub(super) async fn hear(
     Path(host): Path<String>,
     body: Bytes,
 ) -> Result<Json<()>, Failure> {
-    let report = checked(&app, &body)?;
-    if report.host != host {
-        let text = format!("the figures of host {} came as those of {host}", report.host);
-        return Err(ApiError::new(ErrorCode::Invalid, text).into());
-    }
-    app.metrics.hear(&app.controller.consensus.state(), &report);
-    // An error: another server leads, and only the leader places nodes.
-    _ = app.controller.with(|state, observed, _| observed.resources.hear(state, &report));
-    Ok(Json(()))
+    let hear = app.controller.pace().aside(move || {
+        if app.metrics.is_early(&host) {
+            return Ok(());
+        }
+        let report = checked(&app, &body)?;
+        if report.host != host {
+            let text = format!("the figures of host {} came as those of {host}", report.host);
+            return Err(ApiError::new(ErrorCode::Invalid, text));
+        }
+        app.metrics.hear(&app.controller.consensus.state(), &report);
+        app.controller.hear_resources(&report);
+        Ok(())
+    });
+    Ok(Json(hear.await?))
 }
 
 async fn hear_server(State(app): State<App>, body: Bytes) -> Result<Json<()>, Failure> {
-    app.metrics.hear_server(&checked(&app, &body)?);
+    let report = checked(&app, &body)?;
+    app.controller.pace().aside(move || app.metrics.hear_server(&report)).await;
     Ok(Json(()))
 }
 

@@ -44,6 +44,7 @@ mod recovery;
 mod routes;
 mod scale;
 mod scope;
+mod sent_orders;
 mod servers;
 mod settings;
 mod sign_in;
@@ -108,6 +109,7 @@ pub(crate) fn router(
         departure,
         reports: Arc::default(),
         idle_hosts: Arc::default(),
+        sent_orders: Arc::default(),
         routes,
         metrics,
         records,

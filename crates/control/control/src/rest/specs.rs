@@ -118,6 +118,11 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Wanted, ApiEr
     };
     app.controller.with(|state, _, _| {
         let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
+        if instance.autoscaling.is_some() {
+            let text = format!("{name} has autoscaling, and a specification would fix its size");
+            return Err(ApiError::new(ErrorCode::Conflict, text)
+                .hint(format!("first `pollux instance autoscale {name} --off`")));
+        }
         let edition = state.becomes(instance).unwrap_or(instance.edition);
         if (edition == Edition::Cluster) != is_cluster {
             let wanted = spec.edition();

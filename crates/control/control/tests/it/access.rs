@@ -65,6 +65,23 @@ async fn an_agent_gets_a_list_once() {
 }
 
 #[tokio::test]
+async fn an_agent_gets_the_orders_for_its_nodes_again_only_if_they_differ() {
+    let (world, mut host) = running().await;
+    let client = &world.client;
+    let first = client.sync(&host.report()).await.expect("orders");
+    let held_nodes = first.nodes_version;
+    let same = client.sync(&HostReport { held_nodes, ..host.report() }).await.expect("orders");
+    assert_eq!(
+        (first.nodes.is_empty(), same.nodes.len(), same.nodes_version),
+        (false, 0, held_nodes)
+    );
+    client.remove_instance(NAME).await.expect("removed");
+    let other = client.sync(&HostReport { held_nodes, ..host.report() }).await.expect("orders");
+    assert!(other.nodes.len() == first.nodes.len() && other.nodes_version != held_nodes);
+    world.server.stop().await;
+}
+
+#[tokio::test]
 async fn mistakes_are_refused_and_change_nothing() {
     let (world, mut host) = running().await;
     let client = &world.client;

@@ -58,7 +58,7 @@ impl Recorder {
             };
             let numbers: Vec<(Key, u64)> =
                 self.names.keys().iter().enumerate().map(number).collect();
-            block.put(row, numbers.into_iter());
+            block.put(row..row + 1, numbers.into_iter(), |_| None);
         }
         block
     }

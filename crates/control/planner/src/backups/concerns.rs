@@ -25,7 +25,7 @@ const CREATED_MS: u64 = 10_000;
 const CHECK_MS: u64 = 120 * MINUTE_MS;
 
 /// What the archives of all shards say together. `None`: no host has told of one.
-pub(crate) fn status(
+pub fn status(
     desired: &State,
     observed: &Observed,
     instance: &Instance,

@@ -174,7 +174,7 @@ impl State {
     }
 
     fn backups_mut(&mut self, instance: &str) -> &mut Backups {
-        self.backups.entry(instance.to_owned()).or_default()
+        self.backups.get_or_default(instance.to_owned())
     }
 
     fn set_policy(

@@ -11,6 +11,7 @@ use crate::drills::model::NetworkDrillChange;
 use crate::instances::model::SpecChange;
 use crate::migration::model::MigrationChange;
 use crate::operations::model::{OperationCommand, Phase};
+use crate::placement::model::PlacementChange;
 use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
 use crate::state::{AdministrationChange, Command};
@@ -161,6 +162,11 @@ impl Command {
             {
                 Capabilities::from(Capability::Operations) | Capability::Migrations
             }
+            Command::Operate { change: OperationCommand::Begin(operation), .. }
+                if matches!(operation.phase, Phase::Rebalance(_)) =>
+            {
+                Capabilities::from(Capability::Operations) | Capability::Placement
+            }
             Command::Operate {
                 change:
                     OperationCommand::Begin(_)
@@ -180,6 +186,17 @@ impl Command {
             Command::MoveServer { .. } | Command::ClaimHost { .. } => {
                 Capability::MovingHosts.into()
             }
+            Command::ChangePlacement(PlacementChange::Seat { command, .. }) => {
+                command.capabilities() | Capability::Placement
+            }
+            Command::ChangePlacement(
+                PlacementChange::Move { .. }
+                | PlacementChange::CancelMoves
+                | PlacementChange::EndRefill,
+            ) => Capability::Placement.into(),
+            Command::SetAutoscaling { .. } | Command::NoteAutoscaling { .. } => {
+                Capability::Autoscaling.into()
+            }
             Command::ChangeGlobal(_) => Capability::Regions.into(),
             Command::NoteGlobalRemovals { .. } => Capability::GlobalUndo.into(),
             Command::NoteTimedRemovals { .. } => Capability::RemovalTime.into(),
@@ -190,6 +207,13 @@ impl Command {
                 if matches!(**change, UpgradeChange::Take(Step::ReplaceProxy { .. })) =>
             {
                 Capabilities::from(Capability::Upgrades) | Capability::ProxyHandover
+            }
+            Command::ChangeUpgrade(change)
+                if matches!(**change, UpgradeChange::Take(Step::Wave(_))) =>
+            {
+                Capabilities::from(Capability::Upgrades)
+                    | Capability::ProxyHandover
+                    | Capability::UpgradeWaves
             }
             Command::ChangeUpgrade(_) => Capability::Upgrades.into(),
             Command::PromoteOnNewTimeline { .. } => Capability::ForcedTimeline.into(),

@@ -21,6 +21,7 @@ use base::{ShardId, Slot, SlotSet, Tick, UnixMs};
 use crate::hosts::clocks;
 use crate::instances::model::Size;
 use crate::observed::Observed;
+use crate::placement::load::DISK_FACTOR;
 use crate::placement::resources;
 use crate::resharding::balance::{self, Transfer};
 use crate::restore::lost;
@@ -28,8 +29,6 @@ use crate::state::{Command, Instance, Proposal, Rejected, Shard, State};
 
 /// Further shards and hosts with the same trouble are counted, not named.
 const NAMED_MAX: usize = 3;
-/// Data takes this many times its size on disk: a checkpoint, and the log until the next one.
-const DISK_FACTOR: u64 = 2;
 /// The default of `disk-low-bytes`. Nodes make no checkpoints below twice that.
 const DISK_LOW_BYTES: u64 = 64 << 20;
 /// A cache counts as full within this part of its limit.
@@ -311,8 +310,10 @@ pub(crate) struct Room {
 
 impl Room {
     pub(crate) fn of(state: &State, instance: &Instance) -> Room {
-        let bytes = maxmemory(&state.params_of_nodes(instance));
-        let scaled = state.limits.get(&instance.name).zip(state.scalings.get(&instance.name));
+        let limits = state.limits.get(&instance.name);
+        let limit = limits.map(|it| it.shard_memory).filter(|bytes| *bytes > 0);
+        let bytes = maxmemory(&instance.params).min(limit.unwrap_or(u64::MAX));
+        let scaled = limits.zip(state.scalings.get(&instance.name));
         let final_bytes = scaled.map_or(bytes, |(limits, scaling)| {
             maxmemory(&instance.params).min(limits.spec.memory / scaling.parts.len().max(1) as u64)
         });
@@ -321,7 +322,7 @@ impl Room {
     }
 
     /// `maxmemory` when all slots have moved; 0: no limit.
-    pub(super) fn final_maxmemory(&self) -> u64 {
+    pub(crate) fn final_maxmemory(&self) -> u64 {
         if self.final_bytes == u64::MAX { 0 } else { self.final_bytes }
     }
 

@@ -2,6 +2,7 @@
 
 pub mod advice;
 pub mod auto_groups;
+pub mod autoscaling;
 pub mod consequences;
 pub mod fit;
 pub mod key_groups;

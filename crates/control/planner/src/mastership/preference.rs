@@ -170,7 +170,7 @@ fn is_calm(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bo
 }
 
 /// Whether `node` is as good a place for the master as the one that it has, and can take over now.
-fn may_follow(
+pub(crate) fn may_follow(
     desired: &State,
     observed: &Observed,
     shard: &Shard,

@@ -55,7 +55,7 @@ impl State {
                 self.shards.values().filter(|it| it.instance == name && it.master().is_none());
             let left = |it: &Shard| Some((it.id, (it.epoch, self.timeline_left_in(it).or(ended)?)));
             let masterless = shards.filter_map(left).collect();
-            self.backups.entry(name).or_default().masterless = masterless;
+            self.backups.get_or_default(name).masterless = masterless;
         }
         Ok(event)
     }

@@ -105,6 +105,8 @@ pub struct Observed {
     pub(crate) recall: Recall,
     /// When processes on silent hosts last answered, by address: see [`silent`](crate::hosts::silent).
     pub answers: BTreeMap<String, Tick>,
+    /// By instance: why its autoscaling cannot make the step that is due.
+    pub autoscaling_obstacles: BTreeMap<String, String>,
     /// The end of the last pause of this process.
     pub(crate) resumed_at: Option<Tick>,
 }

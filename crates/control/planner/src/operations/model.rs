@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
-    ApiError, CutoverRequest, Destination, Edition, OperationKind, RecoveryPlan, RestoreFile,
-    RestoreRequest, RestoreShard, Restored, ScaleRequest, ShardRestored, SourceState,
+    ApiError, CutoverRequest, Destination, Edition, OperationKind, RebalancePlan, RecoveryPlan,
+    RestoreFile, RestoreRequest, RestoreShard, Restored, ScaleRequest, ShardRestored, SourceState,
 };
 use base::{ClusterId, Epoch, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
@@ -147,6 +147,7 @@ pub enum Phase {
     Drain {
         host: String,
     },
+    Rebalance(Box<RebalancePlan>),
     /// The masters of instances with two zones move to the other zone.
     SwitchZones(ZoneSwitch),
     /// A change of a global instance. `site`: the ID of this region in it, which a later join does not have.
@@ -197,6 +198,7 @@ impl Phase {
             Phase::Scale { .. } => "scales",
             Phase::ChangeEdition { .. } => "changes the edition",
             Phase::Drain { .. } => "moves nodes away",
+            Phase::Rebalance(_) => "evens out the hosts",
             Phase::SwitchZones(_) => "moves masters",
             Phase::Global { phase, .. } => phase.name(),
             Phase::Upgrade => "replaces processes",

@@ -17,6 +17,10 @@ pub fn tls_port(params: &BTreeMap<String, String>) -> Option<u16> {
     port(params.get(TLS_PORT)?)
 }
 
+pub(crate) fn port_of(endpoint: &str) -> Option<u16> {
+    endpoint.rsplit_once(':').and_then(|(_, port)| port.parse().ok())
+}
+
 /// 0 stands for no port.
 pub(crate) fn port(value: &str) -> Option<u16> {
     value.parse().ok().filter(|port| *port != 0)
@@ -39,6 +43,13 @@ pub fn tls_clash(
     let mut others = desired.instances.values().filter(|other| other.name != name);
     others.find_map(|other| {
         let theirs = (other.endpoint.as_str(), other.tls_port());
+        let is_tls_port =
+            |tls: Option<u16>, ports: [Option<u16>; 2]| tls.is_some() && ports.contains(&tls);
+        if !is_tls_port(tls_port, [port_of(theirs.0), theirs.1])
+            && !is_tls_port(theirs.1, [port_of(endpoint), None])
+        {
+            return None;
+        }
         let mut hosts = desired.hosts.values();
         let at = hosts.find_map(|host| shared_on(host, (endpoint, tls_port), theirs))?;
         Some(Rejected::EndpointTaken { endpoint: at.to_string(), owner: other.name.clone() })

@@ -5,8 +5,10 @@
 //!
 //! 1. as few pairs of nodes on one host as possible,
 //! 2. nodes in one region, because a write waits for its replicas, or they lag,
-//! 3. as few pairs in one zone as possible,
-//! 4. the host with the fewest nodes.
+//! 3. a host that [lacks](super::load::Lack) nothing: memory to promise, disk space, free memory,
+//! 4. as few pairs in one zone as possible,
+//! 5. a host that is not busy with other copies,
+//! 6. the [emptiest](Spot::level) host.
 //!
 //! An instance with [two zones](crate::zones) uses only their hosts. After rule 1, its nodes are split evenly between the zones,
 //! and the home zone gets the odd node.
@@ -15,10 +17,19 @@
 //!
 //! With several shards their masters stand in one region, since a client may ask for keys of all of them, and apart from each other: they
 //! do the work. Proxies stand in that region as well, on as many hosts as there are.
+//!
+//! Invariant: released commands call these functions without a [`Load`], and must choose the same hosts in every version.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::state::{Instance, Node, State};
+use crate::placement::load::{Load, Need};
+use crate::state::{Instance, Node, Shard, State};
+
+/// The [level](Spot::level) of a host with one small node: one percent.
+pub(crate) const NODE_LEVEL: u64 = 100;
+
+/// See [`Spot::order`]: the level in percent, the nodes, and the name.
+pub(crate) type Order<'a> = (u64, usize, &'a str);
 
 /// A host as a place for nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,6 +40,8 @@ pub(crate) struct Spot<'a> {
     /// Nodes that it has, of any instance.
     pub(crate) nodes: usize,
     pub(crate) side: Side,
+    /// Empty unless the spot comes from the [ledger](super::ledger).
+    pub(crate) load: Load,
 }
 
 /// The meaning of a host's zone for one instance. A better place for a master is smaller.
@@ -106,8 +119,15 @@ pub(crate) struct Crowding {
     pub(crate) in_zone: usize,
 }
 
+impl Crowding {
+    /// Whether nothing is wrong, except that nodes may share a zone.
+    pub(crate) fn is_only_in_zone(self) -> bool {
+        Crowding { in_zone: 0, ..self } == Crowding::default()
+    }
+}
+
 impl<'a> Spot<'a> {
-    /// The host `name` as a place for `instance`, with the number of nodes that it has to keep.
+    /// The host `name` as a place for `instance`. Its nodes are not counted.
     pub(crate) fn of(state: &'a State, name: &'a str, instance: Option<&Instance>) -> Spot<'a> {
         let place = state.hosts.get(name).map(|host| &host.place);
         let zone = place.map_or("", |place| &place.zone);
@@ -115,9 +135,42 @@ impl<'a> Spot<'a> {
             host: name,
             zone,
             region: place.map_or("", |place| &place.region),
-            nodes: state.nodes_of(name).filter(|node| !node.retired).count(),
+            nodes: 0,
             side: instance.map_or(Side::Any, |instance| Side::of(instance, zone)),
+            load: Load::default(),
         }
+    }
+
+    /// As [`Spot::of`], with the number of nodes that the host has to keep.
+    pub(crate) fn with_nodes(
+        state: &'a State,
+        name: &'a str,
+        instance: Option<&Instance>,
+    ) -> Spot<'a> {
+        let nodes = state.nodes_of(name).filter(|node| !node.retired).count();
+        Spot { nodes, ..Spot::of(state, name, instance) }
+    }
+
+    /// The same host as a place for a node of this shard.
+    pub(crate) fn for_shard(self, state: &State, shard: &Shard) -> Spot<'a> {
+        let instance = state.instances.get(&shard.instance);
+        Spot { side: instance.map_or(Side::Any, |instance| Side::of(instance, self.zone)), ..self }
+    }
+
+    /// How full the host is, in hundredths of a percent: by its promised memory, or by one percent for each node if that is more.
+    /// So large nodes spread by their size, and small nodes by their number.
+    pub(crate) fn level(&self) -> u64 {
+        self.load.promised_part().max(self.nodes as u64 * NODE_LEVEL)
+    }
+
+    /// The emptier host is smaller. Only whole percents count, so that a few keys do not decide.
+    pub(crate) fn order(&self) -> Order<'a> {
+        (self.level() / NODE_LEVEL, self.nodes, self.host)
+    }
+
+    pub(crate) fn book(&mut self, need: Need) {
+        self.nodes += 1;
+        self.load.add(need);
     }
 
     /// Of the host of a node.
@@ -157,8 +210,19 @@ fn added(spot: &Spot<'_>, others: &[Spot<'_>]) -> Crowding {
 }
 
 /// The best host for one more node beside `others`.
-pub(crate) fn best<'a>(free: &[Spot<'a>], others: &[Spot<'_>]) -> Option<Spot<'a>> {
-    free.iter().min_by_key(|spot| (added(spot, others), spot.nodes, spot.host)).copied()
+pub(crate) fn best<'a>(free: &[Spot<'a>], others: &[Spot<'_>], need: Need) -> Option<Spot<'a>> {
+    let rank = |spot: &&Spot<'a>| {
+        let Crowding { outside, on_host, imbalance, abroad, in_zone } = added(spot, others);
+        let is_busy = spot.load.is_busy();
+        (outside, on_host, imbalance, abroad, spot.load.lack(need), in_zone, is_busy, spot.order())
+    };
+    free.iter().min_by_key(rank).copied()
+}
+
+/// Whether nodes on `spots` are no worse off than on `others`, except that they may share a zone.
+pub(crate) fn near_enough(spots: &[Spot<'_>], others: &[Spot<'_>]) -> bool {
+    let apart_from_zones = |spots| Crowding { in_zone: 0, ..crowding(spots) };
+    apart_from_zones(spots) <= apart_from_zones(others)
 }
 
 /// The best host for one more proxy beside those on `others`. `region`: where the masters are.
@@ -169,19 +233,24 @@ pub(crate) fn best_for_proxy<'a>(
 ) -> Option<Spot<'a>> {
     let rank = |spot: &&Spot<'a>| {
         let Crowding { outside, imbalance, on_host, in_zone, .. } = added(spot, others);
-        (outside, imbalance, spot.region != region, on_host, in_zone, spot.nodes, spot.host)
+        (outside, imbalance, spot.region != region, on_host, in_zone, spot.order())
     };
     free.iter().min_by_key(rank).copied()
 }
 
+/// Hosts for the proxies of a new instance. `region`: where its masters are.
+pub(crate) fn hosts_for_proxies(free: &[Spot<'_>], region: &str, proxies: u16) -> Vec<String> {
+    let mut chosen: Vec<Spot<'_>> = Vec::new();
+    for _ in 0..proxies {
+        let next = best_for_proxy(free, &chosen, region);
+        chosen.extend(next);
+    }
+    chosen.iter().map(|spot| spot.host.to_owned()).collect()
+}
+
 /// Hosts for the nodes of a new shard, the first master's first. Empty only if there is no host.
 pub(crate) fn spread<'a>(free: &[Spot<'a>], count: usize) -> Vec<Spot<'a>> {
-    let mut free = free.to_vec();
-    // In a region that is too small the others would have to stand abroad.
-    let size = |region: &str| free.iter().filter(|spot| spot.region == region).count();
-    let first =
-        free.iter().min_by_key(|s| (s.side, size(s.region) < count, s.nodes, s.host)).copied();
-    first.map(|first| spread_from(&mut free, first, count)).unwrap_or_default()
+    spread_shards(free, 1, count).pop().unwrap_or_default()
 }
 
 /// The same for several new shards, one after another.
@@ -190,7 +259,16 @@ pub(crate) fn spread_shards<'a>(
     shards: usize,
     count: usize,
 ) -> Vec<Vec<Spot<'a>>> {
-    spread_to_homes(free, &vec![&BTreeSet::new(); shards], count)
+    spread_to_homes(free, &vec![&BTreeSet::new(); shards], count, Need::default())
+}
+
+/// A host while new shards are placed.
+struct Offer<'a> {
+    host: &'a str,
+    /// The region has too few hosts, so some nodes of a shard would be in another region.
+    is_in_small_region: bool,
+    /// How near the host is to the masters that are placed so far.
+    to_masters: Crowding,
 }
 
 /// The same where the first node of each shard needs one of certain hosts; without names any will do. Ends with the first shard for
@@ -199,35 +277,75 @@ pub(crate) fn spread_to_homes<'a>(
     free: &[Spot<'a>],
     homes: &[&BTreeSet<String>],
     count: usize,
+    need: Need,
 ) -> Vec<Vec<Spot<'a>>> {
-    let mut free = free.to_vec();
-    let size = |region: &str| free.iter().filter(|spot| spot.region == region).count();
-    let is_small: Vec<bool> = free.iter().map(|spot| size(spot.region) < count).collect();
-    let mut masters: Vec<Spot<'a>> = Vec::with_capacity(homes.len());
-    let mut chosen = Vec::with_capacity(homes.len());
+    // The nodes of a new shard have nothing to copy, so no host is too busy for them.
+    let mut free =
+        Vec::from_iter(free.iter().map(|it| Spot { load: Load { copies: 0, ..it.load }, ..*it }));
+    let mut sizes = BTreeMap::<&str, usize>::new();
+    free.iter().for_each(|spot| *sizes.entry(spot.region).or_default() += 1);
+    let mut offers = Vec::from_iter(free.iter().map(|spot| Offer {
+        host: spot.host,
+        is_in_small_region: sizes[spot.region] < count,
+        to_masters: Crowding::default(),
+    }));
+    let mut chosen: Vec<Vec<Spot<'a>>> = Vec::with_capacity(homes.len());
     for home in homes {
-        let rank = |(spot, is_small): &(&Spot<'a>, &bool)| {
-            let Crowding { abroad, on_host, in_zone, .. } = added(spot, &masters);
-            (spot.side, **is_small, abroad, on_host, in_zone, spot.nodes, spot.host)
+        let rank = |spot: &Spot<'_>, offer: &Offer<'_>| {
+            let Crowding { abroad, on_host, in_zone, .. } = offer.to_masters;
+            let is_home = home.is_empty() || home.contains(spot.host);
+            is_home.then(|| {
+                (
+                    spot.side,
+                    offer.is_in_small_region,
+                    abroad,
+                    spot.load.lack(need),
+                    on_host,
+                    in_zone,
+                )
+            })
         };
-        let is_home = |(spot, _): &(&Spot<'a>, &bool)| home.is_empty() || home.contains(spot.host);
-        let first = free.iter().zip(&is_small).filter(is_home).min_by_key(rank);
-        let Some(first) = first.map(|(spot, _)| *spot) else { break };
-        masters.push(first);
-        chosen.push(spread_from(&mut free, first, count));
+        let ranked =
+            free.iter().zip(&offers).filter_map(|(spot, it)| Some((rank(spot, it)?, *spot)));
+        let Some((best, first)) = ranked.min_by_key(|(rank, spot)| (*rank, spot.order())) else {
+            break;
+        };
+        let mut spots = spread_from(&mut free, first, count, need);
+        // Among hosts that are as good for the master, the host with the fewest masters gets it.
+        let is_as_good = |spot: &Spot<'_>| {
+            let offer = offers.iter().find(|offer| offer.host == spot.host);
+            spot.region == first.region && offer.is_some_and(|it| rank(spot, it) == Some(best))
+        };
+        let equals = spots.iter().enumerate().filter(|(_, spot)| is_as_good(spot));
+        if let Some((at, _)) = equals.min_by_key(|(_, spot)| spot.load.masters) {
+            spots.swap(0, at);
+        }
+        for (spot, Offer { to_masters, .. }) in free.iter_mut().zip(&mut offers) {
+            let Some(master) = spots.first() else { break };
+            // Only the ledger counts masters. Without it, the first host must stay the first.
+            spot.load.masters += usize::from(spot.host == master.host && need != Need::default());
+            to_masters.on_host += usize::from(spot.host == master.host);
+            to_masters.in_zone += usize::from(spot.is_in_zone_of(master));
+            to_masters.abroad += usize::from(chosen.is_empty() && spot.region != master.region);
+        }
+        chosen.push(spots);
     }
     chosen
 }
 
-/// Hosts for `count` nodes, of which the first stands on `first`. Each host has one more then.
-fn spread_from<'a>(free: &mut [Spot<'a>], first: Spot<'a>, count: usize) -> Vec<Spot<'a>> {
+/// Hosts for `count` nodes, of which the first stands on `first`. Books each node.
+fn spread_from<'a>(
+    free: &mut [Spot<'a>],
+    first: Spot<'a>,
+    count: usize,
+    need: Need,
+) -> Vec<Spot<'a>> {
     let mut chosen: Vec<Spot<'a>> = Vec::with_capacity(count);
     let mut next = Some(first);
     while let Some(spot) = next.filter(|_| chosen.len() < count) {
         chosen.push(spot);
-        // That counts when hosts must be shared.
-        free.iter_mut().filter(|s| s.host == spot.host).for_each(|s| s.nodes += 1);
-        next = best(free, &chosen);
+        free.iter_mut().filter(|it| it.host == spot.host).for_each(|it| it.book(need));
+        next = if chosen.len() < count { best(free, &chosen, need) } else { None };
     }
     chosen
 }
@@ -269,7 +387,8 @@ mod tests {
                 let (word, nodes) = word.split_once('=').unwrap_or((word, "0"));
                 let (word, region) = word.split_once('/').unwrap_or((word, ""));
                 let (host, zone) = word.split_once('@').unwrap_or((word, ""));
-                Spot { host, zone, region, nodes: nodes.parse().unwrap(), side: Side::Any }
+                let (nodes, load) = (nodes.parse().unwrap(), Load::default());
+                Spot { host, zone, region, nodes, side: Side::Any, load }
             })
             .collect()
     }
@@ -366,7 +485,7 @@ mod tests {
             ("a b", ["a", "c"], "a b"),
         ] {
             let homes: [BTreeSet<String>; 2] = homes.map(home);
-            let found = spread_to_homes(&spots(hosts), &[&homes[0], &homes[1]], 2);
+            let found = spread_to_homes(&spots(hosts), &[&homes[0], &homes[1]], 2, Need::default());
             let found: Vec<String> = found.iter().map(|spots| names(spots)).collect();
             assert_eq!(found.join(", "), expect, "{homes:?} on {hosts}");
         }
@@ -399,7 +518,8 @@ mod tests {
             ("b@2/y c@1/x", "a@1/x", Some("c")),
             ("", "a", None),
         ] {
-            let found = best(&spots(free), &spots(others)).map(|spot| spot.host.to_owned());
+            let found = best(&spots(free), &spots(others), Need::default())
+                .map(|spot| spot.host.to_owned());
             assert_eq!(found.as_deref(), expect, "{free} beside {others}");
         }
     }

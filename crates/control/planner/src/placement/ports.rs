@@ -28,9 +28,11 @@ pub fn refusal(
     let parse = |address: &String| address.parse::<SocketAddr>().ok();
     let servers = config_servers.iter().filter_map(parse).map(|at| (at, "a config server".into()));
     let sentinels = desired.sentinels.values().map(|at| (*at, "the Sentinel port".into()));
+    let ports = BTreeSet::from_iter(endpoints.iter().map(SocketAddr::port));
     let nodes = desired.nodes.values().flat_map(|node| {
         let addresses = node.address.iter().chain(&node.readable).filter_map(parse);
-        addresses.chain(desired.own_port(node)).map(|at| (at, node.id.to_string()))
+        let addresses = addresses.chain(desired.own_port(node));
+        addresses.filter(|at| ports.contains(&at.port())).map(|at| (at, node.id.to_string()))
     });
     let taken: Vec<(SocketAddr, String)> = servers.chain(sentinels).chain(nodes).collect();
     endpoints.iter().find_map(|endpoint| {

@@ -27,6 +27,8 @@ use crate::upgrades::model::Step;
 const IDLE_MS: u64 = 1_000;
 /// One that has ended so many times lately is told of although it serves again.
 const ENDS_COUNT_MIN: usize = 3;
+/// The most instances whose proxies change in one plan.
+const MOVES_COUNT_MAX: usize = 32;
 
 /// The next commands for all proxies.
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
@@ -41,8 +43,13 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
         Some((old, newest)) => replace(desired, old, newest),
         None => rearrange(desired, observed, instance, now),
     });
-    // One at a time: two new proxies would want the same number.
-    notes.chain(moves.take(1)).collect()
+    // Each new proxy names its number. If an earlier command is rejected, the later ones come again with the next plan.
+    let mut moves = Vec::from_iter(moves.take(MOVES_COUNT_MAX));
+    let new = moves
+        .iter_mut()
+        .filter_map(|it| if let Command::AddProxy { proxy, .. } = it { Some(proxy) } else { None });
+    new.zip(desired.proxies_made + 1..).for_each(|(proxy, number)| *proxy = ProxyId(number));
+    notes.chain(moves).collect()
 }
 
 /// What has changed for clients of the proxy.
@@ -67,11 +74,13 @@ pub(crate) fn is_replaceable(desired: &State, proxy: &Proxy) -> bool {
 
 /// The proxy that an upgrade replaces now, and the newest proxy before that step.
 fn outdated<'a>(desired: &'a State, instance: &Instance) -> Option<(&'a Proxy, ProxyId)> {
-    let Some(Step::ReplaceProxy { old, newest }) = desired.upgrades.open.as_ref()?.step else {
-        return None;
-    };
-    let old = desired.proxies.get(&old)?;
-    (old.instance == instance.name && is_replaceable(desired, old)).then_some((old, newest))
+    let steps =
+        desired.upgrades.open.as_ref()?.step.as_ref().filter(|_| instance.proxies > 0)?.parts();
+    steps.iter().find_map(|step| {
+        let Step::ReplaceProxy { old, newest } = step else { return None };
+        let old = desired.proxies.get(old)?;
+        (old.instance == instance.name && is_replaceable(desired, old)).then_some((old, *newest))
+    })
 }
 
 /// Adds a proxy beside `old`, and removes `old` when the new proxy serves.
@@ -111,6 +120,9 @@ fn rearrange(
         return restore::rehome_proxy(desired, instance, &homes);
     }
     let wanted = usize::from(instance.proxies);
+    if wanted == 0 && desired.proxies_of(&instance.name).next().is_none() {
+        return None;
+    }
     let side = |proxy: &Proxy| Spot::of(desired, &proxy.host, Some(instance)).side;
     let why = |proxy: &Proxy| {
         let is_outside = side(proxy) == Side::Outside;
@@ -207,7 +219,7 @@ fn free_hosts<'a>(
         has_one(host) || ports::taken_on(desired, observed, &instance.endpoint, host).is_none()
     };
     let hosts = open_hosts(desired, observed, now).into_iter().filter(is_open);
-    let spots = hosts.map(|host| Spot::of(desired, host, Some(instance)));
+    let spots = hosts.map(|host| Spot::with_nodes(desired, host, Some(instance)));
     spots.filter(|spot| spot.side != Side::Outside).collect()
 }
 

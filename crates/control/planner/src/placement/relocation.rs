@@ -12,16 +12,23 @@
 //! Only under a living master: without one there is nobody to copy from.
 //!
 //! A node goes to a host that has none of its shard. Where there is none, and the instance may share hosts, it goes to any.
+//! The [ledger](super::ledger) decides among equal hosts, and bounds the copies that go to one host at a time.
 
-use api::{Edition, NodePhase, ProcessState};
+use api::{Cause, Edition, NodePhase, ProcessState};
 use base::{NodeId, Tick};
 
+use crate::mastership::successor::successor;
+use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
 use crate::observed::Observed;
 use crate::placement::choice::{self, Crowding, Side, Spot, best, crowding};
-use crate::placement::ledger::{Ledger, has_node};
-use crate::placement::resources::{self, why_leave};
-use crate::placement::{ports, refill};
+use crate::placement::ledger::{Ledger, has_node, need};
+use crate::placement::load::{Lack, Need};
+use crate::placement::ports;
+use crate::placement::resources::why_leave;
 use crate::state::{Command, Instance, Node, Shard, State};
+
+/// Between two attempts to hand a mastership over to the node that replaces the master, ms.
+const HANDOVER_PAUSE_MS: u64 = 10_000;
 
 /// A node of the shard on its host.
 #[derive(Clone, Copy)]
@@ -75,7 +82,7 @@ pub(crate) fn step<'a>(
         if is_settled
             && shard.master().and_then(|id| desired.nodes.get(&id)).is_some_and(is_relieved)
         {
-            return refill::hand_over(desired, observed, shard, now);
+            return hand_over(desired, observed, shard, now);
         }
         // A master that has to leave hands over first; see `preference`.
         let leaves = |node: &&Node| {
@@ -86,31 +93,66 @@ pub(crate) fn step<'a>(
                 && !is_best_of_zone(desired, observed, shard, node, now)
         };
         let node = nodes.filter(leaves).min_by_key(|node| held(node))?;
-        let reason = why(node).unwrap_or_else(|| "the other nodes are placed better".into());
+        let replacement =
+            || replacement_of(desired, shard, node.id).map(|new| format!("{} replaces it", new.id));
+        let reason = why(node)
+            .or_else(replacement)
+            .unwrap_or_else(|| "the other nodes are placed better".into());
         return Some(Command::RetireNode { shard: id, epoch, node: node.id, reason });
     }
-    let ample = |free: &[Spot<'a>]| {
-        let is_ample = |spot: &Spot<'_>| !resources::is_disk_short(desired, observed, spot.host);
-        Vec::from_iter(free.iter().copied().filter(is_ample))
-    };
     let others = spots_of(&keep);
-    let (spot, reason) = if keep.len() < wanted {
-        let free = hosts_for_missing(desired, ledger, shard, &keep);
-        // A copy on a nearly full disk is better than none.
-        let spot = best(&ample(&free), &others).or_else(|| best(&free, &others))?;
-        (spot, nodes.find_map(why).unwrap_or_else(|| "a node is missing".into()))
-    } else if crowding(&others) == Crowding::default() {
+    if keep.len() >= wanted && crowding(&others) == Crowding::default() {
         return None;
+    }
+    let need = need(desired, observed, shard);
+    let (spot, reason) = if keep.len() < wanted {
+        // A copy on an overbooked host or a nearly full disk is better than none.
+        let mut free = hosts_for_missing(desired, ledger, (shard, need), &keep);
+        free.retain(|spot| spot.load.lack(need) < Lack::Memory);
+        (
+            best(&free, &others, need)?,
+            nodes.find_map(why).unwrap_or_else(|| "a node is missing".into()),
+        )
     } else {
-        let free = free_hosts(desired, shard, &ledger.candidates(desired, shard));
-        (better_host(&keep, &ample(&free))?, "its nodes stand apart then".to_owned())
+        let mut free = free_hosts(desired, shard, &ledger.candidates(shard, need));
+        // Nodes on one host fail together, which is worse than an overbooked host.
+        let lack_max =
+            if crowding(&others).is_only_in_zone() { Lack::Nothing } else { Lack::Promise };
+        free.retain(|spot| spot.load.lack(need) <= lack_max);
+        (better_host(&keep, &free, need)?, "its nodes stand apart then".to_owned())
     };
-    ledger.book(&spot);
+    if spot.load.is_busy() {
+        return None;
+    }
+    ledger.book(spot.host, need);
     Some(place(desired, observed, shard, spot.host, reason))
 }
 
+/// The node that is to take the place of `old`.
+fn replacement_of<'a>(desired: &'a State, shard: &Shard, old: NodeId) -> Option<&'a Node> {
+    let mut nodes = shard.nodes.iter().filter_map(|id| desired.nodes.get(id));
+    nodes.find(|node| node.replaces == Some(old))
+}
+
+/// The switchover from a master to the node that replaces it.
+fn hand_over(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> Option<Command> {
+    let switched_at = observed.shards.get(&shard.id).and_then(|seen| seen.switched_at);
+    if switched_at.is_some_and(|at| now.ms_since(at) < HANDOVER_PAUSE_MS) {
+        return None;
+    }
+    let new = replacement_of(desired, shard, shard.master()?)?;
+    Some(Command::StartSwitchover {
+        shard: shard.id,
+        epoch: shard.epoch,
+        target: successor(desired, observed, shard, now, |node| node.id == new.id)?,
+        timeout_ms: TIMEOUT_DEFAULT_MS,
+        cause: Cause::Requested,
+        reason: format!("the master moves to host {}", new.host),
+    })
+}
+
 /// The command that gives the shard a node on `host`.
-pub(crate) fn place(
+fn place(
     desired: &State,
     observed: &Observed,
     shard: &Shard,
@@ -131,10 +173,10 @@ pub(crate) fn place(
 pub(crate) fn concern(
     desired: &State,
     observed: &Observed,
-    shard: &Shard,
+    (shard, ledger): (&Shard, &Ledger<'_>),
     now: Tick,
 ) -> Option<String> {
-    shortage(desired, observed, shard, now).or_else(|| {
+    shortage(desired, observed, (shard, ledger), now).or_else(|| {
         let spots = spots_of(&kept(desired, observed, shard, now));
         let instance = desired.instance_of(shard.id)?;
         let imbalance = crowding(&spots).imbalance;
@@ -153,27 +195,32 @@ pub(crate) fn concern(
 pub(crate) fn shortage(
     desired: &State,
     observed: &Observed,
-    shard: &Shard,
+    (shard, ledger): (&Shard, &Ledger<'_>),
     now: Tick,
 ) -> Option<String> {
     let (wanted, keep) = (shard.nodes_wanted(), kept(desired, observed, shard, now));
-    let is_stuck = keep.len() < wanted
-        && shard.nodes.len() <= wanted
-        && hosts_for_missing(desired, &Ledger::new(desired, observed, now), shard, &keep)
-            .is_empty();
-    is_stuck.then(|| {
-        let missing = wanted - keep.len();
-        let paired = desired.instance_of(shard.id).filter(|instance| instance.has_two_zones());
-        let zone = paired.map_or(String::new(), |instance| {
-            let at_home = keep.iter().filter(|seat| seat.spot.side == Side::Home).count();
-            let lacks_home = at_home < Side::Home.share_of(wanted);
-            let zone = if lacks_home { &instance.prefer_zone } else { &instance.standby_zone };
-            format!(" in zone {zone}")
-        });
-        format!(
-            "{missing} of {wanted} nodes should be on another host, and no host{zone} can take it: let one join"
-        )
-    })
+    if keep.len() >= wanted || shard.nodes.len() > wanted {
+        return None;
+    }
+    let (missing, need) = (wanted - keep.len(), need(desired, observed, shard));
+    let free = hosts_for_missing(desired, ledger, (shard, need), &keep);
+    if free.iter().any(|spot| spot.load.lack(need) < Lack::Memory) {
+        return None;
+    }
+    let roomiest = free.iter().max_by_key(|spot| spot.load.memory_free_bytes);
+    let short =
+        roomiest.and_then(|it| Some(format!(" (host {} {})", it.host, it.load.shortage(need)?)));
+    let short = short.unwrap_or_default();
+    let paired = desired.instance_of(shard.id).filter(|instance| instance.has_two_zones());
+    let zone = paired.map_or(String::new(), |instance| {
+        let at_home = keep.iter().filter(|seat| seat.spot.side == Side::Home).count();
+        let lacks_home = at_home < Side::Home.share_of(wanted);
+        let zone = if lacks_home { &instance.prefer_zone } else { &instance.standby_zone };
+        format!(" in zone {zone}")
+    });
+    Some(format!(
+        "{missing} of {wanted} nodes should be on another host, and no host{zone} can take it{short}: let one join"
+    ))
 }
 
 /// The nodes that are worth keeping.
@@ -188,7 +235,7 @@ fn kept<'a>(desired: &'a State, observed: &Observed, shard: &Shard, now: Tick) -
     };
     let mut seats: Vec<Seat<'a>> = stays.map(seat).collect();
     if seats.len() == shard.nodes_wanted() + 1
-        && let Some(at) = relieved(desired, shard, &seats)
+        && let Some(at) = relieved(desired, &seats)
     {
         seats.remove(at);
     }
@@ -219,26 +266,18 @@ fn is_best_of_zone(
             .any(|it| it.id != node.id && desired.zone_of(it) == zone && held(it) >= held(node))
 }
 
-/// The seat that makes way for the newest node, if that node is on an undrained host with fewer nodes: see [`refill`].
-fn relieved(desired: &State, shard: &Shard, seats: &[Seat<'_>]) -> Option<usize> {
-    let new = seats.iter().max_by_key(|seat| seat.id)?;
-    let is_sound = |seat: &Seat<'_>| seat.id == new.id || seat.holds >= Holds::Nearly;
-    if !desired.undrained.contains(new.spot.host) || !seats.iter().all(is_sound) {
-        return None;
-    }
+/// The seat of a node that another node [replaces](Node::replaces). The old node stays if the shard would be worse off without it.
+fn relieved(desired: &State, seats: &[Seat<'_>]) -> Option<usize> {
+    let (new, old) =
+        seats.iter().find_map(|it| Some((it.id, desired.nodes.get(&it.id)?.replaces?)))?;
     let without = |id: NodeId| {
         let rest: Vec<Seat<'_>> = seats.iter().copied().filter(|seat| seat.id != id).collect();
         crowding(&spots_of(&rest))
     };
-    let may_go = |(_, seat): &(usize, &Seat<'_>)| {
-        let node = desired.nodes.get(&seat.id);
-        seat.spot.nodes > new.spot.nodes
-            && node.is_some_and(|node| refill::is_movable(desired, shard, node, &new.spot))
-            && without(seat.id) <= without(new.id)
-    };
-    let rank =
-        |(_, seat): &(usize, &Seat<'_>)| (without(seat.id), std::cmp::Reverse(seat.spot.nodes));
-    seats.iter().enumerate().filter(may_go).min_by_key(rank).map(|(at, _)| at)
+    let is_sound =
+        |seat: &Seat<'_>| seat.id == new || seat.id == old || seat.holds >= Holds::Nearly;
+    let may_go = seats.iter().all(is_sound) && without(old) <= without(new);
+    seats.iter().position(|seat| seat.id == old).filter(|_| may_go)
 }
 
 /// What the node has. A node that does not answer counts by what was seen of it last.
@@ -303,10 +342,10 @@ fn free_hosts<'a>(desired: &State, shard: &Shard, open: &[Spot<'a>]) -> Vec<Spot
 fn hosts_for_missing<'a>(
     desired: &State,
     ledger: &Ledger<'a>,
-    shard: &Shard,
+    (shard, need): (&Shard, Need),
     keep: &[Seat<'_>],
 ) -> Vec<Spot<'a>> {
-    let open = ledger.candidates(desired, shard);
+    let open = ledger.candidates(shard, need);
     let is_alive = |side: Side| open.iter().any(|spot| spot.side == side);
     let are_both_alive = is_alive(Side::Home) && is_alive(Side::Standby);
     let has_room = |side: Side| {
@@ -321,7 +360,7 @@ fn hosts_for_missing<'a>(
 }
 
 /// A free host that would make the nodes stand better than they do, if one took the place of another.
-fn better_host<'a>(keep: &[Seat<'_>], free: &[Spot<'a>]) -> Option<Spot<'a>> {
+fn better_host<'a>(keep: &[Seat<'_>], free: &[Spot<'a>], need: Need) -> Option<Spot<'a>> {
     let with = |at: usize, spot: &Spot<'a>| {
         let mut rest = keep.to_vec();
         rest.remove(at);
@@ -331,7 +370,9 @@ fn better_host<'a>(keep: &[Seat<'_>], free: &[Spot<'a>]) -> Option<Spot<'a>> {
     };
     let replicas = (0..keep.len()).filter(|at| !keep[*at].is_master);
     let exchanges = replicas.flat_map(|at| free.iter().map(move |spot| with(at, spot)));
-    let (after, spot) = exchanges.min_by_key(|(after, spot)| (*after, spot.nodes, spot.host))?;
+    let (after, spot) = exchanges.min_by_key(|(after, spot)| {
+        (*after, spot.load.lack(need), spot.load.is_busy(), spot.order())
+    })?;
     (after < crowding(&spots_of(keep))).then_some(spot)
 }
 

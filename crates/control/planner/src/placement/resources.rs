@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::DiskRoom;
 use base::Tick;
 
-use crate::observed::Observed;
+use crate::observed::{Observed, SeenHost};
 use crate::placement::seen::HostResources;
 use crate::state::State;
 
@@ -59,12 +59,13 @@ pub(crate) fn why_leave(
         .then(|| format!("nothing was heard of host {host} for {} s", silent_ms / 1000))
 }
 
-/// The hosts that are alive and accept new nodes and proxies.
+/// Whether the host is alive, and accepts new nodes and proxies.
+pub(crate) fn is_open(desired: &State, observed: &Observed, host: &str, now: Tick) -> bool {
+    let is_alive = |seen: &SeenHost| now.ms_since(seen.at) < desired.timing.host_silent_ms;
+    !desired.is_draining(host) && observed.hosts.get(host).is_some_and(is_alive)
+}
+
 pub(crate) fn open_hosts<'a>(desired: &'a State, observed: &Observed, now: Tick) -> Vec<&'a str> {
-    let is_alive = |name: &str| {
-        observed.hosts.contains_key(name)
-            && observed.host_silent_ms(name, now) < desired.timing.host_silent_ms
-    };
-    let hosts = desired.hosts.iter().filter(|(name, host)| !host.draining && is_alive(name));
-    hosts.map(|(name, _)| name.as_str()).collect()
+    let hosts = desired.hosts.keys().map(String::as_str);
+    hosts.filter(|host| is_open(desired, observed, host, now)).collect()
 }

@@ -35,8 +35,9 @@ impl Resources {
             memory_bytes: value("host_memory_bytes"),
             memory_free_bytes: free("host_memory_bytes", "host_memory_available_bytes"),
         };
-        self.0.insert(report.host.clone(), measured);
-        self.0.retain(|host, _| desired.hosts.contains_key(host));
+        if self.0.insert(report.host.clone(), measured).is_none() {
+            self.0.retain(|host, _| desired.hosts.contains_key(host));
+        }
     }
 
     pub fn of(&self, host: &str) -> HostResources {

@@ -18,6 +18,7 @@ use base::text::{lasted, size};
 use crate::hosts::silent;
 use crate::instances::fit::{Room, usage_of};
 use crate::observed::Observed;
+use crate::placement::ledger::Ledger;
 use crate::placement::relocation;
 use crate::resharding::balance::{self, Transfer};
 use crate::resharding::model::{Move, MovePhase, Scaling};
@@ -124,7 +125,7 @@ pub(crate) fn concerns(
     let name = &instance.name;
     let Some(scaling) = desired.scalings.get(name) else { return Vec::new() };
     let new = scaling.parts.keys().filter_map(|id| desired.shards.get(id));
-    let mut concerns = Vec::new();
+    let (mut concerns, ledger) = (Vec::new(), Ledger::new(desired, observed, now));
     for shard in new.filter(|shard| shard.slots.is_empty()) {
         let nodes = shard.nodes.iter().filter_map(|id| desired.nodes.get(id));
         let mut hosts = nodes.map(|node| (&node.host, observed.host_silent_ms(&node.host, now)));
@@ -132,7 +133,7 @@ pub(crate) fn concerns(
         let why =
             silent.map(|(host, _)| silent::silence(desired, observed, host, now)).or_else(|| {
                 let is_short = shard.nodes.len() < shard.nodes_wanted();
-                relocation::shortage(desired, observed, shard, now).filter(|_| is_short)
+                relocation::shortage(desired, observed, (shard, &ledger), now).filter(|_| is_short)
             });
         concerns.extend(why.map(|why| format!("the scaling waits for {}: {why}", shard.id)));
     }

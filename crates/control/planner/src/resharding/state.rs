@@ -213,7 +213,7 @@ impl State {
         }
         let timeline = self.instances.get(&name).and_then(|instance| self.timeline_of(instance));
         if timeline == Some(id) {
-            self.backups.entry(name.clone()).or_default().timeline = timeline;
+            self.backups.get_or_default(name.clone()).timeline = timeline;
         }
         if let Some(instance) = self.instances.get_mut(&name) {
             instance.shards.retain(|other| *other != id);

@@ -141,6 +141,13 @@ impl State {
                 self.begin_move(*from, *to, slots, true)
             }
             Command::ChangeUpgrade(change) => self.change_upgrade(at, change),
+            Command::ChangePlacement(change) => {
+                self.change_placement(at, change, |state, command| state.change(at, command))
+            }
+            Command::SetAutoscaling { name, policy, by } => {
+                self.set_autoscaling(at, name, *policy, by)
+            }
+            Command::NoteAutoscaling { name, message } => self.note_autoscaling(at, name, message),
         }
     }
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use api::{
-    AuditEntry, Capabilities, Cause, Edition, Ending, MoveRecord, PhaseTiming, Place, ProcessId,
-    Removal, ReportNumber, Source, TrustStage,
+    AuditEntry, Autoscaling, Capabilities, Cause, Edition, Ending, MoveRecord, PhaseTiming, Place,
+    ProcessId, Removal, ReportNumber, Source, TrustStage,
 };
 use base::{Durability, Epoch, Incarnation, NodeId, ProxyId, ShardId, SlotSet, UnixMs};
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,7 @@ use crate::hosts::model::Invite;
 use crate::instances::model::SpecChange;
 use crate::migration::model::MigrationChange;
 use crate::operations::model::OperationCommand;
+use crate::placement::model::PlacementChange;
 use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
 use crate::state::{Mismatch, NotedSync, State};
@@ -563,6 +564,20 @@ pub enum Command {
     NoteTimedRemovals {
         instance: String,
         removals: BTreeMap<ShardId, Removal>,
+    },
+    /// Hosts that the leader has chosen by the [ledger](crate::placement::ledger).
+    ChangePlacement(PlacementChange),
+    /// Switches the autoscaling of an instance on, changes it, or switches it off.
+    SetAutoscaling {
+        name: String,
+        #[serde(with = "crate::as_json")]
+        policy: Option<Autoscaling>,
+        by: String,
+    },
+    /// Records the reason for a step of the autoscaling, or for a missing step. Rejected if autoscaling is off by now.
+    NoteAutoscaling {
+        name: String,
+        message: String,
     },
 }
 

@@ -31,13 +31,14 @@
 mod apply;
 mod command;
 mod conversions;
+mod difference;
 mod edit;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
-use api::{Cause, Edition, Event, ProcessId, ReportNumber, Seed, Source, Spec, Trust};
+use api::{Autoscaling, Cause, Edition, Event, ProcessId, ReportNumber, Seed, Source, Spec, Trust};
 use base::{
     Durability, Epoch, InSyncSet, Incarnation, KeyGroups, NodeId, ProxyId, ShardId, Slot, SlotSet,
 };
@@ -45,6 +46,8 @@ pub use command::{AdministrationChange, Applied, Command, Proposal, Rejected};
 use protocol::parameters::{KEEP_TOGETHER, KEEP_TOGETHER_AUTO, KEEP_TOGETHER_FOUND};
 use serde::{Deserialize, Serialize};
 pub use table::Table;
+#[cfg(debug_assertions)]
+pub use table::rows_read;
 
 use crate::access::model::AccessState;
 use crate::alarms::model::AlarmState;
@@ -83,7 +86,7 @@ pub struct State {
     /// Names of hosts that were removed, the newest last: they come back only with a token.
     #[serde(default)]
     pub removed_hosts: VecDeque<String>,
-    /// Hosts that take nodes again after a drain. They get nodes from hosts that have more.
+    /// Hosts that take nodes again after a drain. They get nodes from fuller hosts until they have their share.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub undrained: BTreeSet<String>,
     /// Sentinel ports of the config servers.
@@ -106,7 +109,7 @@ pub struct State {
     pub machines: BTreeMap<String, Machine>,
     #[serde(default)]
     pub trust: Trust,
-    pub instances: BTreeMap<String, Instance>,
+    pub instances: Table<String, Instance>,
     /// By instance: whose data it takes over.
     #[serde(default)]
     pub sources: BTreeMap<String, Source>,
@@ -118,8 +121,8 @@ pub struct State {
     pub specs: BTreeMap<String, Option<Spec>>,
     /// By instance: what it may take.
     #[serde(default)]
-    pub limits: BTreeMap<String, Limits>,
-    pub shards: BTreeMap<ShardId, Shard>,
+    pub limits: Table<String, Limits>,
+    pub shards: Table<ShardId, Shard>,
     pub nodes: Table<NodeId, Node>,
     #[serde(default)]
     pub proxies: Table<ProxyId, Proxy>,
@@ -153,7 +156,7 @@ pub struct State {
     pub migrations: BTreeMap<String, Migration>,
     /// By instance: what is kept of it in a store.
     #[serde(default)]
-    pub backups: BTreeMap<String, Backups>,
+    pub backups: Table<String, Backups>,
     /// What the first nodes of shards begin with, until one of them is master.
     #[serde(default)]
     pub seeds: BTreeMap<ShardId, Seed>,
@@ -307,6 +310,8 @@ pub struct Instance {
     /// Nodes of a shard may share a host where there are fewer hosts than nodes. Remembered since there is the cluster edition.
     #[serde(default)]
     pub share_hosts: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscaling: Option<Autoscaling>,
     /// Its nodes are being removed; it is forgotten when the last of them is gone.
     pub deleting: bool,
 }
@@ -482,6 +487,9 @@ pub struct Node {
     /// Belongs to its shard no more: its agent is to remove it.
     #[serde(default)]
     pub retired: bool,
+    /// The node of the same shard that is retired when this node is in sync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<NodeId>,
 }
 
 /// A process counts its full synchronizations from 1.
@@ -515,6 +523,24 @@ impl std::fmt::Display for Mismatch {
             }
         }
         write!(f, " as of op {}", self.op)
+    }
+}
+
+impl table::OnHost for Node {
+    fn host(&self) -> &String {
+        &self.host
+    }
+}
+
+impl table::OnHost for Proxy {
+    fn host(&self) -> &String {
+        &self.host
+    }
+}
+
+impl table::OfInstance for Proxy {
+    fn instance(&self) -> &String {
+        &self.instance
     }
 }
 

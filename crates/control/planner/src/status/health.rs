@@ -1,5 +1,7 @@
 //! Sums a status up: does everything serve, and should a person look? Pure.
 
+use std::collections::BTreeMap;
+
 use api::{Alarm, Edition, HealthWord, InstanceHealth, InstanceStatus, Severity, Status};
 use base::Epoch;
 
@@ -139,9 +141,14 @@ pub fn report(status: &Status, name: Option<&str>) -> Option<Report> {
 /// The instances, each with the worst that was found of it.
 fn instances(status: &Status, findings: &[Finding]) -> Vec<InstanceHealth> {
     let living = status.instances.iter().filter(|instance| !instance.deleting);
+    let mut states = BTreeMap::<Option<&String>, HealthWord>::new();
+    for finding in findings {
+        let state = states.entry(finding.instance.as_ref()).or_default();
+        *state = finding.state.max(*state);
+    }
     let health = |instance: &InstanceStatus| InstanceHealth {
         name: instance.name.clone(),
-        state: worst(findings.iter().filter(|one| one.instance.as_ref() == Some(&instance.name))),
+        state: states.get(&Some(&instance.name)).copied().unwrap_or_default(),
         endpoints: match instance.endpoints.is_empty() {
             true => vec![instance.endpoint.clone()],
             false => instance.endpoints.clone(),

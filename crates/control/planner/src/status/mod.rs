@@ -5,4 +5,4 @@ pub(crate) mod service;
 mod summary;
 pub(crate) mod wording;
 
-pub use summary::{hosts, instance_status, loss_ms_max, status};
+pub use summary::{host_status, hosts, instance_status, loss_ms_max, status, status_of_host};

@@ -1,7 +1,5 @@
 //! Lays what is desired and what was seen side by side, for people.
 
-use std::collections::BTreeSet;
-
 use api::{
     HostStatus, HostWord, InstanceStatus, NodePhase, NodeRole, NodeStatus, Restoring, ShardStatus,
     SourceState, StateWord, Status,
@@ -10,12 +8,12 @@ use base::{Durability, NodeId, ProxyId, Tick};
 
 use crate::config_recovery::{recall, unknown};
 use crate::hosts::clocks;
-use crate::hosts::model::Host;
 use crate::hosts::silent::{self, silence};
 use crate::import::cutover;
-use crate::instances::key_groups;
+use crate::instances::{autoscaling, key_groups};
 use crate::mastership::vip;
 use crate::observed::{FRESH_MS, Lag, Observed, SeenNode};
+use crate::placement::ledger::{Ledger, load_of};
 use crate::placement::{ports, proxies, relocation};
 use crate::restore::recycle_bin;
 use crate::state::{Instance, Node, Shard, State, SwitchoverPhase, Timing};
@@ -23,20 +21,20 @@ use crate::status::{service, wording};
 use crate::{backups, capabilities, migration, resharding};
 
 pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
-    let instances = desired.instances.values();
-    let instances: Vec<InstanceStatus> =
-        instances.map(|instance| instance_status(desired, observed, instance, now)).collect();
+    let instances = instances(desired, observed, desired.instances.values(), now);
+    let hosts = hosts(desired, observed, now);
+    let silent = hosts.iter().filter(|host| host.state == HostWord::Silent);
     let warnings = instances
         .iter()
         .flat_map(|one| one.warnings.iter().map(|text| wording::of_instance(&one.name, text)))
-        .chain(silent_hosts(desired, observed, now))
+        .chain(silent.map(|host| silence(desired, observed, &host.name, now)))
         .chain(unknown::concerns(desired, observed))
         .chain(recycle_bin::concerns(desired, observed))
         .chain(clocks::warnings(observed, now))
         .collect();
     Status {
         instances,
-        hosts: hosts(desired, observed, now),
+        hosts,
         sentinels: desired.sentinels.values().map(ToString::to_string).collect(),
         warnings,
         alarms: Vec::new(),
@@ -46,12 +44,49 @@ pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
     }
 }
 
+/// The part of the status that is about one host, and about the instances with nodes on that host.
+pub fn status_of_host(desired: &State, observed: &Observed, host: &str, now: Tick) -> Status {
+    let names = resharding::routes::instances_on(desired, host).into_iter();
+    Status {
+        instances: instances(
+            desired,
+            observed,
+            names.filter_map(|it| desired.instances.get(it)),
+            now,
+        ),
+        hosts: Vec::from_iter(host_status(desired, observed, host, now)),
+        ..Status::default()
+    }
+}
+
 pub fn instance_status(
     desired: &State,
     observed: &Observed,
     instance: &Instance,
     now: Tick,
 ) -> InstanceStatus {
+    status_by_ledger(desired, observed, (instance, &Ledger::new(desired, observed, now)), now)
+}
+
+fn instances<'a>(
+    desired: &State,
+    observed: &Observed,
+    instances: impl Iterator<Item = &'a Instance>,
+    now: Tick,
+) -> Vec<InstanceStatus> {
+    let ledger = Ledger::new(desired, observed, now);
+    instances
+        .map(|instance| status_by_ledger(desired, observed, (instance, &ledger), now))
+        .collect()
+}
+
+fn status_by_ledger(
+    desired: &State,
+    observed: &Observed,
+    (instance, ledger): (&Instance, &Ledger<'_>),
+    now: Tick,
+) -> InstanceStatus {
+    let autoscaling = autoscaling::status(observed, instance);
     let shards = || instance.shards.iter().filter_map(|id| desired.shards.get(id));
     let endpoints = desired.endpoints(instance);
     let proxies = proxies::status(desired, observed, instance, now);
@@ -71,7 +106,9 @@ pub fn instance_status(
         durability: instance.durability,
         prefer_zone: instance.prefer_zone.clone(),
         standby_zone: instance.standby_zone.clone(),
-        shards: shards().map(|shard| shard_status(desired, observed, shard, now)).collect(),
+        shards: shards()
+            .map(|shard| shard_status(desired, observed, (shard, ledger), now))
+            .collect(),
         deleting: instance.deleting,
         warnings: shards()
             .filter(|shard| !shard.slots.is_empty())
@@ -91,6 +128,7 @@ pub fn instance_status(
             .chain(source.as_ref().and_then(|it| cutover::concern(desired, &instance.name, it)))
             .chain(migration.as_ref().and_then(|it| migration::view::concern(&instance.name, it)))
             .chain(recovery.iter().flat_map(|recovery| recovery.warnings.clone()))
+            .chain(autoscaling.as_ref().and_then(|it| it.obstacle.clone()))
             .collect(),
         proxies,
         source,
@@ -104,6 +142,7 @@ pub fn instance_status(
         vip: vip::status(observed, instance, now),
         global: global.map(Box::new),
         migration: migration.map(Box::new),
+        autoscaling: autoscaling.map(Box::new),
     }
 }
 
@@ -123,39 +162,50 @@ fn source(
 
 /// All hosts, by name.
 pub fn hosts(desired: &State, observed: &Observed, now: Tick) -> Vec<HostStatus> {
-    let masters: BTreeSet<NodeId> = desired.shards.values().filter_map(Shard::master).collect();
-    let host = |(name, host): (&String, &Host)| {
-        let seen = observed.hosts.get(name);
-        let (retired, nodes): (Vec<&Node>, Vec<&Node>) =
-            desired.nodes_of(name).partition(|node| node.retired);
-        let ids = |nodes: &[&Node]| nodes.iter().map(|node| node.id).collect::<Vec<NodeId>>();
-        let is_silent = observed.host_silent_ms(name, now) >= desired.timing.host_silent_ms;
-        let proxies: Vec<ProxyId> = desired.proxies_on(name).map(|proxy| proxy.id).collect();
-        let deleted = desired.deleted_on(name).map(|(_, gone)| gone.instance.name.clone());
-        let state = match (host.draining, is_silent) {
-            _ if desired.is_drained(name) => HostWord::Drained,
-            (_, true) => HostWord::Silent,
-            (true, false) => HostWord::Draining,
-            (false, false) => HostWord::Alive,
-        };
-        HostStatus {
-            name: name.clone(),
-            place: host.place.clone(),
-            silent_ms: seen.map(|seen| now.ms_since(seen.at)),
-            agent_pid: seen.map(|seen| seen.agent.pid),
-            version: seen.map(|seen| seen.agent.version.clone()).unwrap_or_default(),
-            state,
-            masters: ids(&nodes).into_iter().filter(|id| masters.contains(id)).collect(),
-            nodes: ids(&nodes),
-            retired: ids(&retired),
-            proxies,
-            deleted: deleted.collect(),
-            isolation: seen.and_then(|seen| seen.isolation.clone()),
-            backups_warning: None,
-            operation: None,
-        }
+    desired.hosts.keys().filter_map(|name| host_status(desired, observed, name, now)).collect()
+}
+
+pub fn host_status(
+    desired: &State,
+    observed: &Observed,
+    name: &str,
+    now: Tick,
+) -> Option<HostStatus> {
+    let (host, seen) = (desired.hosts.get(name)?, observed.hosts.get(name));
+    let load = load_of(desired, observed, name);
+    let is_master = |id: &NodeId| desired.shard_of(*id).is_some_and(|it| it.master() == Some(*id));
+    let (retired, nodes): (Vec<&Node>, Vec<&Node>) =
+        desired.nodes_of(name).partition(|node| node.retired);
+    let ids = |nodes: &[&Node]| nodes.iter().map(|node| node.id).collect::<Vec<NodeId>>();
+    let is_silent = observed.host_silent_ms(name, now) >= desired.timing.host_silent_ms;
+    let proxies: Vec<ProxyId> = desired.proxies_on(name).map(|proxy| proxy.id).collect();
+    let deleted = desired.deleted_on(name).map(|(_, gone)| gone.instance.name.clone());
+    let state = match (host.draining, is_silent) {
+        _ if desired.is_drained(name) => HostWord::Drained,
+        (_, true) => HostWord::Silent,
+        (true, false) => HostWord::Draining,
+        (false, false) => HostWord::Alive,
     };
-    desired.hosts.iter().map(host).collect()
+    Some(HostStatus {
+        name: name.to_owned(),
+        place: host.place.clone(),
+        silent_ms: seen.map(|seen| now.ms_since(seen.at)),
+        agent_pid: seen.map(|seen| seen.agent.pid),
+        version: seen.map(|seen| seen.agent.version.clone()).unwrap_or_default(),
+        state,
+        masters: ids(&nodes).into_iter().filter(is_master).collect(),
+        nodes: ids(&nodes),
+        retired: ids(&retired),
+        proxies,
+        usable_bytes: load.usable_bytes,
+        promised_bytes: load.promised_bytes,
+        disk_free_bytes: observed.resources.of(name).disk_free_bytes,
+        copies: load.copies,
+        deleted: deleted.collect(),
+        isolation: seen.and_then(|seen| seen.isolation.clone()),
+        backups_warning: None,
+        operation: None,
+    })
 }
 
 /// What an unplanned failover may cost at most: the time by which a member may lag until it leaves the set, and the rest of
@@ -192,7 +242,12 @@ fn at_risk(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> Op
     candidates.map(lag).min_by_key(|lag| lag.ops)
 }
 
-fn shard_status(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> ShardStatus {
+fn shard_status(
+    desired: &State,
+    observed: &Observed,
+    (shard, ledger): (&Shard, &Ledger<'_>),
+    now: Tick,
+) -> ShardStatus {
     let switchover = shard.switchover.map(|switchover| match switchover.phase {
         SwitchoverPhase::CatchUp => format!("{} catches up", switchover.target),
         SwitchoverPhase::Fence { .. } => format!("writes are held for {}", switchover.target),
@@ -219,7 +274,7 @@ fn shard_status(desired: &State, observed: &Observed, shard: &Shard, now: Tick) 
         },
         at_risk_ops: at_risk.map_or(0, |lag| lag.ops),
         at_risk_ms: at_risk.map_or(0, |lag| lag.ms),
-        placement: relocation::concern(desired, observed, shard, now),
+        placement: relocation::concern(desired, observed, (shard, ledger), now),
         switchover,
         problem: service::problem(desired, observed, shard, now),
     }
@@ -311,11 +366,4 @@ fn word(desired: &State, observed: &Observed, shard: &Shard, id: NodeId, now: Ti
 /// Silent for longer than a node may be when it must act.
 fn is_hung(desired: &State, seen: &SeenNode) -> bool {
     seen.silent_ms >= desired.timing.lease_ms
-}
-
-/// The hosts that do not report.
-fn silent_hosts(desired: &State, observed: &Observed, now: Tick) -> Vec<String> {
-    let silent = hosts(desired, observed, now).into_iter();
-    let silent = silent.filter(|host| host.state == HostWord::Silent);
-    silent.map(|host| silence(desired, observed, &host.name, now)).collect()
 }

@@ -82,6 +82,18 @@ pub enum Step {
         old: ProxyId,
         newest: ProxyId,
     },
+    /// Several of the other steps at once, on different hosts and for different shards.
+    Wave(Vec<Step>),
+}
+
+impl Step {
+    /// The steps of a wave, or this step alone.
+    pub fn parts(&self) -> &[Step] {
+        match self {
+            Step::Wave(steps) => steps,
+            step => std::slice::from_ref(step),
+        }
+    }
 }
 
 impl fmt::Display for Step {
@@ -90,6 +102,7 @@ impl fmt::Display for Step {
             Step::Service(service) => service.fmt(f),
             Step::Proxy(proxy, _) | Step::ReplaceProxy { old: proxy, .. } => proxy.fmt(f),
             Step::Node(node, _) => node.fmt(f),
+            Step::Wave(steps) => write!(f, "{} processes", steps.len()),
         }
     }
 }

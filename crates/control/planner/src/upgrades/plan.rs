@@ -2,6 +2,11 @@
 //!
 //! Both directions have the same order: config servers, agents, proxies, replicas, masters.
 //! Each step forward needs a healthy cluster. A step back needs only the health of the processes that it affects.
+//!
+//! In a fleet, a step is a wave. A wave covers a tenth of the hosts at most, and takes one node of a shard and one proxy of an
+//! instance at most. A wave of agents is no larger than all earlier waves together, so a bad program reaches few hosts.
+
+use std::collections::BTreeSet;
 
 use api::{
     Capability, Cause, LastExit, ProcessId, ProgramOrder, ProgramState, ProgramTask, UpgradeStage,
@@ -16,12 +21,15 @@ use crate::observed::Observed;
 use crate::placement::proxies;
 use crate::state::{Command, Mastership, Node, Shard, State};
 
+/// A wave covers at most this part of the hosts.
+const WAVE_PART: usize = 10;
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Next {
     Wait(String),
     Take(Step),
-    /// A master hands over before its restart.
-    Switchover(Box<Command>),
+    /// Masters hand over before their restart.
+    Switchover(Vec<Command>),
     GoBack(String),
     Done,
 }
@@ -29,24 +37,30 @@ pub enum Next {
 /// The order for a service. `None`: no upgrade is open.
 pub fn order(desired: &State, service: &Service) -> Option<ProgramOrder> {
     let open = desired.upgrades.open.as_ref()?;
-    let task = match &open.step {
-        Some(Step::Service(due)) if due == service => match open.stage {
-            UpgradeStage::Back => ProgramTask::RunPrevious,
-            UpgradeStage::Forward | UpgradeStage::Trial => ProgramTask::RunNew,
-        },
-        _ => ProgramTask::Prepare,
+    let task = match open.stage {
+        _ if !is_ordered(open, service) => ProgramTask::Prepare,
+        UpgradeStage::Back => ProgramTask::RunPrevious,
+        UpgradeStage::Forward | UpgradeStage::Trial => ProgramTask::RunNew,
     };
-    let restart = match (service, restarting(desired)) {
-        (Service::Agent(own), Some((host, process))) if own == host => Some(process),
-        _ => None,
-    };
+    let mut restarts =
+        open.step.iter().flat_map(Step::parts).filter_map(|it| restarting(desired, it));
+    let restart = restarts.find(|(host, _)| matches!(service, Service::Agent(own) if own == host));
+    let restart = restart.map(|(_, process)| process);
     Some(ProgramOrder { upgrade: open.number, sha256: open.terms.sha256.clone(), task, restart })
 }
 
-/// The host and the process of the node or proxy that the newest step restarts.
-fn restarting(desired: &State) -> Option<(&str, ProcessId)> {
-    match desired.upgrades.open.as_ref()?.step.as_ref()? {
-        Step::Service(_) | Step::ReplaceProxy { .. } => None,
+/// Whether the newest step changes the program of the service.
+fn is_ordered(open: &Upgrade, service: &Service) -> bool {
+    open.step
+        .iter()
+        .flat_map(Step::parts)
+        .any(|it| matches!(it, Step::Service(due) if due == service))
+}
+
+/// The host and the process of the node or proxy that the step restarts.
+fn restarting<'a>(desired: &'a State, step: &Step) -> Option<(&'a str, ProcessId)> {
+    match step {
+        Step::Service(_) | Step::ReplaceProxy { .. } | Step::Wave(_) => None,
         Step::Proxy(id, process) => Some((&desired.proxies.get(id)?.host, *process)),
         Step::Node(id, process) => Some((&desired.nodes.get(id)?.host, *process)),
     }
@@ -107,10 +121,31 @@ impl Planner<'_> {
         if let Some(why) = obstacle.or_else(|| self.preparation()) {
             return Next::Wait(why);
         }
-        match survey.services().find(|service| !self.has_arrived(service)) {
-            Some(service) => Next::Take(Step::Service(service)),
-            None => self.restart(false).unwrap_or(Next::Done),
-        }
+        let left = survey.services().filter(|service| !self.has_arrived(service));
+        let switched = open.switched.iter().filter(|it| matches!(it, Service::Agent(_))).count();
+        let next = self.switch(left, switched.clamp(1, self.wave_size()));
+        next.or_else(|| self.restart(false)).unwrap_or(Next::Done)
+    }
+
+    /// The most hosts in one step. The previous program must know waves too, because it carries out the way back.
+    fn wave_size(self) -> usize {
+        let has_waves = self.open.terms.allowed.has(Capability::UpgradeWaves);
+        if has_waves { (self.survey.desired.hosts.len() / WAVE_PART).max(1) } else { 1 }
+    }
+
+    /// The step for the first of these services: a config server alone, or agents whose hosts have no shard in common.
+    fn switch(self, mut services: impl Iterator<Item = Service>, count_max: usize) -> Option<Next> {
+        let first = services.next()?;
+        let count = if matches!(first, Service::Agent(_)) { count_max } else { 1 };
+        let mut shards = BTreeSet::new();
+        let is_apart = |service: &Service| {
+            let Service::Agent(host) = service else { return count == 1 };
+            let own = self.survey.desired.shards_on(host);
+            let is_apart = own.is_disjoint(&shards);
+            shards.extend(own.into_iter().filter(|_| is_apart));
+            is_apart
+        };
+        take([first].into_iter().chain(services).filter(is_apart).take(count).map(Step::Service))
     }
 
     /// The new program may be the cause of any trouble, so no trouble delays a step beyond the timeout.
@@ -123,14 +158,13 @@ impl Planner<'_> {
         let is_server = |service: &Service| matches!(service, Service::Server(_));
         let lacks_server = survey.services().any(|it| is_server(&it) && is_silent(&it));
         let left: Vec<Service> = survey.services().filter(|it| !self.has_arrived(it)).collect();
-        let due = left.iter().find(|service| {
-            let is_ordered = matches!(&open.step, Some(Step::Service(it)) if it == *service);
+        let due = left.iter().filter(|service| {
             // The restart of a second config server could cost the majority.
             let is_risky = is_server(service) && lacks_server && !is_overdue;
-            !is_silent(service) && !is_ordered && !is_risky
+            !is_silent(service) && !is_ordered(open, service) && !is_risky
         });
-        if let Some(service) = due {
-            return Next::Take(Step::Service(service.clone()));
+        if let Some(next) = self.switch(due.cloned(), self.wave_size()) {
+            return next;
         }
         self.restart(is_overdue).unwrap_or_else(|| match left.first() {
             None => Next::Done,
@@ -210,12 +244,16 @@ impl Planner<'_> {
 
     /// Why the newest step is not complete.
     fn unfinished_step(self) -> Option<String> {
+        self.unfinished(self.open.step.as_ref()?)
+    }
+
+    fn unfinished(self, step: &Step) -> Option<String> {
         let Survey { desired, observed, .. } = self.survey;
-        let step = self.open.step.as_ref()?;
         let (has_restarted, trouble) = match step {
+            Step::Wave(steps) => return steps.iter().find_map(|step| self.unfinished(step)),
             Step::Service(service) => {
-                let is_removed = self.survey.services().all(|other| other != *service);
-                (is_removed || self.has_arrived(service), None)
+                let is_removed = || self.survey.services().all(|other| other != *service);
+                (self.has_arrived(service) || is_removed(), None)
             }
             Step::Proxy(id, old) => {
                 let seen = observed.proxies.get(&desired.proxies.get(id)?.id);
@@ -227,7 +265,10 @@ impl Planner<'_> {
                 (!desired.proxies.contains_key(old) && ending.all(|id| id != *old), None)
             }
             Step::Node(id, old) => {
-                let shard = self.survey.shards().find(|shard| shard.nodes.contains(id))?;
+                let is_living =
+                    |shard: &&Shard| desired.instance_of(shard.id).is_some_and(|it| !it.deleting);
+                let shard =
+                    desired.shard_of(*id).filter(is_living).filter(|it| it.nodes.contains(id))?;
                 let seen = observed.nodes.get(id);
                 let has_ended = seen.is_some_and(|seen| seen.process.proves_death_of(*old));
                 (has_ended, self.survey.shard_trouble(shard))
@@ -236,44 +277,81 @@ impl Planner<'_> {
         if has_restarted { trouble } else { Some(format!("{step} restarts")) }
     }
 
-    /// The action for the next outdated proxy or node.
+    /// The action for the next outdated proxies, or else nodes.
     fn restart(self, is_forced: bool) -> Option<Next> {
-        let survey = self.survey;
-        let proxies = survey.desired.proxies.values();
-        let mut proxies = proxies.filter(|it| self.is_outdated(&it.host, &it.id) == Some(true));
-        if let Some(step) = proxies.find_map(|proxy| {
-            let process = survey.observed.proxies.get(&proxy.id)?.process.running()?;
+        self.restart_proxies(is_forced).or_else(|| self.restart_nodes(is_forced))
+    }
+
+    fn restart_proxies(self, is_forced: bool) -> Option<Next> {
+        let Survey { desired, observed, .. } = self.survey;
+        let (mut hosts, mut instances) = (BTreeSet::new(), BTreeSet::new());
+        let outdated =
+            desired.proxies.values().filter(|it| self.is_outdated(&it.host, &it.id) == Some(true));
+        let steps = outdated.filter_map(|proxy| {
+            let process = observed.proxies.get(&proxy.id)?.process.running()?;
             let hands_over = self.open.terms.allowed.has(Capability::ProxyHandover)
-                && proxies::is_replaceable(survey.desired, proxy);
-            Some(if hands_over && !is_forced {
-                Step::ReplaceProxy { old: proxy.id, newest: ProxyId(survey.desired.proxies_made) }
-            } else {
-                Step::Proxy(proxy.id, process)
+                && proxies::is_replaceable(desired, proxy);
+            (instances.insert(&proxy.instance) && hosts.insert(&proxy.host)).then_some({
+                if hands_over && !is_forced {
+                    Step::ReplaceProxy { old: proxy.id, newest: ProxyId(desired.proxies_made) }
+                } else {
+                    Step::Proxy(proxy.id, process)
+                }
             })
-        }) {
-            return Some(Next::Take(step));
-        }
+        });
+        take(steps.take(self.wave_size()))
+    }
+
+    /// Replicas come first. A wave has only restarts, or only switchovers.
+    fn restart_nodes(self, is_forced: bool) -> Option<Next> {
+        let survey = self.survey;
         let nodes = survey.shards().flat_map(|it| survey.nodes(it).map(move |node| (it, node)));
-        let outdated = nodes.filter_map(|(shard, node)| {
+        let mut outdated = Vec::from_iter(nodes.filter_map(|(shard, node)| {
             let process = survey.observed.nodes.get(&node.id)?.process.running()?;
             self.is_outdated(&node.host, &node.id)?.then_some((shard, node, process))
+        }));
+        outdated.sort_by_cached_key(|(shard, node, _)| {
+            (shard.master() == Some(node.id), !survey.is_behind(shard, node.id))
         });
-        // The restart of a replica that is not in sync takes no copy away.
-        let is_needed = |shard: &Shard, node: &Node| !survey.is_behind(shard, node.id);
-        let (shard, node, process) = outdated.min_by_key(|(shard, node, _)| {
-            (shard.master() == Some(node.id), is_needed(shard, node))
-        })?;
+        let (mut hosts, mut shards) = (BTreeSet::new(), BTreeSet::new());
+        outdated.retain(|(shard, node, _)| shards.insert(shard.id) && hosts.insert(&node.host));
+        let mut actions = outdated.into_iter().map(|it| self.restart_node(it, is_forced));
+        let first = actions.next()?;
+        let others = actions.take(self.wave_size() - 1);
+        match first {
+            Next::Take(step) => {
+                let others = others
+                    .filter_map(|it| if let Next::Take(step) = it { Some(step) } else { None });
+                take([step].into_iter().chain(others))
+            }
+            Next::Switchover(mut commands) => {
+                let others = others.filter_map(|it| {
+                    if let Next::Switchover(more) = it { Some(more) } else { None }
+                });
+                commands.extend(others.flatten());
+                Some(Next::Switchover(commands))
+            }
+            other => Some(other),
+        }
+    }
+
+    fn restart_node(
+        self,
+        (shard, node, process): (&Shard, &Node, ProcessId),
+        is_forced: bool,
+    ) -> Next {
         let take = Next::Take(Step::Node(node.id, process));
-        let must_wait = shard.switchover.is_some() || (is_needed(shard, node) && !is_forced);
-        let trouble = survey.shard_trouble(shard).filter(|_| must_wait);
-        Some(match trouble {
+        // The restart of a replica that is not in sync takes no copy away.
+        let is_needed = !self.survey.is_behind(shard, node.id);
+        let must_wait = shard.switchover.is_some() || (is_needed && !is_forced);
+        match self.survey.shard_trouble(shard).filter(|_| must_wait) {
             Some(why) => Next::Wait(why),
             None if shard.master() == Some(node.id) => match self.hand_over(shard) {
                 Some(Next::Wait(_)) if is_forced => take,
                 next => next.unwrap_or(take),
             },
             None => take,
-        })
+        }
     }
 
     /// `None`: no replica may lead, and the user has accepted that the master restarts in place.
@@ -285,13 +363,19 @@ impl Planner<'_> {
             let must_wait = !self.open.terms.force || self.survey.nodes(shard).any(may_lead);
             return must_wait.then_some(Next::Wait(why));
         };
-        Some(Next::Switchover(Box::new(Command::StartSwitchover {
+        Some(Next::Switchover(vec![Command::StartSwitchover {
             shard: shard.id,
             epoch: shard.epoch,
             target,
             timeout_ms: TIMEOUT_DEFAULT_MS,
             cause: Cause::Requested,
             reason: "an upgrade restarts the master".to_owned(),
-        })))
+        }]))
     }
+}
+
+/// A single step stays a single step, which every version can read.
+fn take(steps: impl Iterator<Item = Step>) -> Option<Next> {
+    let mut steps = Vec::from_iter(steps);
+    if steps.len() > 1 { Some(Step::Wave(steps)) } else { steps.pop() }.map(Next::Take)
 }

@@ -47,8 +47,10 @@ impl State {
                 });
             }
             (UpgradeChange::Take(step), Some(open)) if open.stage != Trial => {
-                if let Step::Service(service) = step {
-                    open.switched.insert(service.clone());
+                for part in step.parts() {
+                    if let Step::Service(service) = part {
+                        open.switched.insert(service.clone());
+                    }
                 }
                 open.step = Some(step.clone());
             }

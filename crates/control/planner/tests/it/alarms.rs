@@ -500,9 +500,9 @@ fn alarms_end_with_their_instance() {
     scene.set("node-1", "memory_used_bytes", 95.0);
     assert_eq!(scene.step(&mut watch), ["memory-high a"]);
     let desired = &mut scene.world.desired;
-    desired.instances.clear();
-    desired.shards.clear();
-    desired.nodes.clear();
+    desired.instances.retain(|_, _| false);
+    desired.shards.retain(|_, _| false);
+    desired.nodes.retain(|_, _| false);
     assert!(scene.step(&mut watch).is_empty());
 }
 

@@ -113,8 +113,8 @@ host c zone z1 address 10.0.0.3{more_of_c}
     let instance = world.desired.instances.get_mut("a").expect("the instance");
     instance.endpoint = format!("{}:7000", api::HOST_BIND);
     instance.params.insert("tls-port".into(), "7001".into());
-    for (id, node) in &mut *world.desired.nodes {
-        node.address = Some(format!("10.0.0.{}:4000", id.0));
+    for node in world.desired.nodes.values_mut() {
+        node.address = Some(format!("10.0.0.{}:4000", node.id.0));
     }
     world.observed.hosts.values_mut().for_each(|seen| seen.agent.capabilities = Capabilities::ALL);
     world

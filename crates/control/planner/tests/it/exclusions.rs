@@ -104,6 +104,11 @@ fn begin(state: &mut State, feature: Feature) -> Result<(), String> {
         Feature::Upgrade => {
             Command::ChangeUpgrade(Box::new(UpgradeChange::Begin(crate::upgrades::terms(false))))
         }
+        Feature::Autoscaling => Command::SetAutoscaling {
+            name,
+            policy: Some(api::Autoscaling::default()),
+            by: String::new(),
+        },
         Feature::Import | Feature::Loading => unreachable!("{feature:?} needs a new instance"),
     };
     apply(state, command).map(drop).map_err(|rejected| rejected.to_string())

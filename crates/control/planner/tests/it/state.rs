@@ -143,7 +143,7 @@ fn a_state_from_a_backup_gives_no_number_twice_and_names_no_master() {
     apply(&mut state, promote(epoch.0, 7, Cause::Forced)).expect("promote");
     assert_eq!(state.shards[&SHARD].epoch, epoch.next(), "once");
     apply(&mut state, create("new", 1, "127.0.0.1:7001")).expect("create");
-    assert!(state.nodes.keys().any(|node| *node == NodeId(1004)), "{:?}", state.nodes.keys());
+    assert!(state.nodes.contains_key(&NodeId(1004)), "{:?}", state.nodes);
 }
 
 #[test]

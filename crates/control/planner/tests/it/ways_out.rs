@@ -7,6 +7,7 @@ use base::{Epoch, NodeId, ShardId, Tick, UnixMs};
 use planner::instances::fit;
 use planner::instances::model::{Size, SpecChange};
 use planner::observed::Observed;
+use planner::placement::model::PlacementChange;
 use planner::placement::resources;
 use planner::reconcile::decide;
 use planner::resharding::model::SlotChange;
@@ -610,7 +611,7 @@ fn a_shard_is_lost_if_its_nodes_start_empty_although_they_held_data() {
 fn a_lost_shard_is_restored_alone() {
     let mut shop = Shop::new(&[]);
     let store = "shared:/backups".to_owned();
-    shop.state.backups.entry(NAME.to_owned()).or_default().policy.store.clone_from(&store);
+    shop.state.backups.get_or_default(NAME.to_owned()).policy.store.clone_from(&store);
     shop.lose("b");
     check(&shop.findings(), "`pollux restore shop --shard shard-2` restores it");
     let (timeline, shard, end) = (ShardId(0), ShardId(2), "4-99".parse().expect("a position"));
@@ -654,7 +655,10 @@ fn an_undrained_host_gets_nodes_back_until_it_has_its_share() {
             }
             shop.pass(1_000);
             for command in decide(&shop.state, &shop.observed, shop.now) {
-                added += usize::from(matches!(command, Command::PlaceNode { .. }));
+                added += usize::from(matches!(
+                    command,
+                    Command::ChangePlacement(PlacementChange::Move { .. })
+                ));
                 // Some come too late.
                 drop(apply(&mut shop.state, command));
             }

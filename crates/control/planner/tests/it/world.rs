@@ -230,6 +230,7 @@ fn instance() -> Instance {
         shards: vec![SHARD],
         proxies: 0,
         share_hosts: false,
+        autoscaling: None,
         deleting: false,
     }
 }
@@ -305,6 +306,7 @@ fn add_node(desired: &mut State, id: NodeId, line: &str) {
         promoted_on: ReportNumber::default(),
         mismatch: None,
         full_sync: None,
+        replaces: None,
         retired: false,
     };
     desired.nodes.insert(id, node);

@@ -11,19 +11,20 @@ use super::{
 use crate::routes::*;
 use crate::{
     ARCHIVE_WAIT_MS_MAX, Access, AccessGroup, AccessGroups, AddContact, AddServer, Advice,
-    AlarmRule, Alarms, ApiToken, Backup, BackupPolicy, BigKeys, COMPARING_MS_MAX,
-    CertificateRequest, ChangeAccess, ChangeAlarm, ChangeBackupPolicy, ChangeGlobal, ChangeGroup,
-    ChangeHost, ChangeInstance, ChangePerson, ChangeSpec, ClusterStatus, Contact, CreateGlobal,
-    CreateInstance, CreateInvite, CreateLink, CreateToken, CutoverOutcome, CutoverRequest,
-    DeletedInstance, DrillPlan, DrillRequest, EraseRequest, ErrorCode, Event, ExportBackup,
-    FailoverOutcome, FailoverRequest, FindBackups, GlobalConflict, GlobalInvite, GlobalStatus,
-    Health, HostOrders, HostReport, HostStatus, HotKeys, ImportRequest, InstanceSettings,
-    InstanceStatus, InstanceSummary, InviteStatus, Invited, JobStatus, JoinAnswer, JoinGlobal,
-    JoinRequest, LatestMetrics, LeaveGlobal, Link, MailServer, MetricsReport, MigrationPlan,
-    NewSilence, OpenSession, OperationStatus, Person, PromotePlan, PromoteRegion, Renewed,
-    RestoreRequest, RestoreShard, SURVEY_MS_MAX, ScalePlan, ScaleRequest, ServerAdded, Settings,
-    SignInWays, Silence, Spec, StartMigration, Status, TokenCreated, TopKeysAnswer, TransferReport,
-    TrustStatus, Undelete, VerifyGlobal, VerifyOrdered,
+    AlarmRule, Alarms, ApiToken, Autoscaling, Backup, BackupPolicy, BigKeys, COMPARING_MS_MAX,
+    Capacity, CertificateRequest, ChangeAccess, ChangeAlarm, ChangeBackupPolicy, ChangeGlobal,
+    ChangeGroup, ChangeHost, ChangeInstance, ChangePerson, ChangeSpec, ClusterStatus, Contact,
+    CreateGlobal, CreateInstance, CreateInvite, CreateLink, CreateToken, CutoverOutcome,
+    CutoverRequest, DeletedInstance, DrillPlan, DrillRequest, EraseRequest, ErrorCode, Event,
+    ExportBackup, FailoverOutcome, FailoverRequest, FindBackups, GlobalConflict, GlobalInvite,
+    GlobalStatus, Health, HostOrders, HostReport, HostStatus, HotKeys, ImportRequest,
+    InstanceSettings, InstanceStatus, InstanceSummary, InviteStatus, Invited, JobStatus,
+    JoinAnswer, JoinGlobal, JoinRequest, LatestMetrics, LeaveGlobal, Link, MailServer,
+    MetricsReport, MigrationPlan, NewSilence, OpenSession, OperationStatus, Person, PromotePlan,
+    PromoteRegion, RebalancePlan, RebalanceRequest, Renewed, RestoreRequest, RestoreShard,
+    SURVEY_MS_MAX, ScalePlan, ScaleRequest, ServerAdded, Settings, SignInWays, Silence, Spec,
+    StartMigration, Status, TokenCreated, TopKeysAnswer, TransferReport, TrustStatus, Undelete,
+    VerifyGlobal, VerifyOrdered,
 };
 
 /// Defines methods of [`Client`]: `name(parameters of path and query; body) -> response = route, timeouts;`
@@ -87,6 +88,8 @@ methods! {
     change_instance(name: &str; request: ChangeInstance) -> InstanceStatus = CHANGE_INSTANCE, for_change(request);
     instance_settings(name: &str) -> InstanceSettings = INSTANCE_SETTINGS, AWAIT_LEADER;
     scale(name: &str; request: ScaleRequest) -> ScalePlan = SCALE, AWAITS_HOSTS;
+    set_autoscaling(name: &str; policy: Autoscaling) -> InstanceStatus = SET_AUTOSCALING, AWAITS_HOSTS;
+    end_autoscaling(name: &str) -> InstanceStatus = END_AUTOSCALING;
     failover(name: &str; request: FailoverRequest) -> FailoverOutcome = FAILOVER,
         longer_by(request.timeout_ms.unwrap_or(0));
     drill(name: &str; request: DrillRequest) -> DrillPlan =
@@ -136,6 +139,8 @@ methods! {
     /// Events with an id above `after`, oldest first.
     events(after: u64) -> Vec<Event> = EVENTS;
     latest_metrics() -> LatestMetrics = LATEST_METRICS, ANY_SERVER;
+    capacity() -> Capacity = CAPACITY, AWAITS_HOSTS;
+    rebalance(; request: RebalanceRequest) -> RebalancePlan = REBALANCE, AWAITS_HOSTS;
     hosts() -> Vec<HostStatus> = HOSTS;
     change_host(host: &str; request: ChangeHost) -> HostStatus = CHANGE_HOST;
     remove_host(host: &str, lost: bool) -> HostStatus = REMOVE_HOST;

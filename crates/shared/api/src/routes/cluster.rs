@@ -4,14 +4,16 @@ use super::declaration::Rule::{Anyone, Newcomer};
 use super::declaration::{ADMINISTRATOR, Call, Retry, Scope, delete, get, patch, post};
 use super::query;
 use crate::{
-    AddServer, ChangeHost, ClusterStatus, CreateInvite, HostStatus, InviteStatus, Invited,
-    JoinAnswer, JoinRequest, ServerAdded, Settings, Status, TrustStatus,
+    AddServer, Capacity, ChangeHost, ClusterStatus, CreateInvite, HostStatus, InviteStatus,
+    Invited, JoinAnswer, JoinRequest, RebalancePlan, RebalanceRequest, ServerAdded, Settings,
+    Status, TrustStatus,
 };
 
 pub const CLUSTER: Call<(), ClusterStatus> =
     get("/v1/cluster", Anyone, "The config servers").local().always_open().scope(Scope::Unlimited);
-pub const STATUS: Call<(), Status> =
-    get("/v1/status", Anyone, "The state of everything").scope(Scope::Lists(&[
+pub const STATUS: Call<(), Status> = get("/v1/status", Anyone, "The state of everything")
+    .query(&[query::ONLY_INSTANCE])
+    .scope(Scope::Lists(&[
         ("/instances", "name"),
         ("/hosts", ""),
         ("/warnings", ""),
@@ -24,6 +26,14 @@ pub const CHANGE_HOST: Call<ChangeHost, HostStatus> =
 pub const REMOVE_HOST: Call<(), HostStatus> =
     delete("/v1/hosts/{host}", ADMINISTRATOR, "Remove a host that is empty, or lost for good")
         .query(&[query::LOST]);
+pub const CAPACITY: Call<(), Capacity> = get(
+    "/v1/capacity",
+    Anyone,
+    "The promised and the free memory, and whether the loss of a host or a zone would fit",
+);
+pub const REBALANCE: Call<RebalanceRequest, RebalancePlan> =
+    post("/v1/rebalance", ADMINISTRATOR, "Even out nodes and masters over the hosts")
+        .retry(Retry::Idempotent);
 pub const SETTINGS: Call<(), Settings> =
     get("/v1/settings", Anyone, "The settings of the cluster").scope(Scope::Unlimited);
 pub const CHANGE_SETTINGS: Call<Settings, Settings> =

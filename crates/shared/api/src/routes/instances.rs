@@ -6,10 +6,10 @@ use super::declaration::{
 };
 use super::query;
 use crate::{
-    Access, AccessGroup, AccessGroups, Advice, ChangeAccess, ChangeGroup, ChangeInstance,
-    ChangeSpec, CreateInstance, CutoverOutcome, CutoverRequest, DrillPlan, DrillRequest,
-    FailoverOutcome, FailoverRequest, ImportRequest, InstanceSettings, InstanceStatus,
-    InstanceSummary, ParameterInfo, ScalePlan, ScaleRequest, Spec, VerifyOrdered,
+    Access, AccessGroup, AccessGroups, Advice, Autoscaling, ChangeAccess, ChangeGroup,
+    ChangeInstance, ChangeSpec, CreateInstance, CutoverOutcome, CutoverRequest, DrillPlan,
+    DrillRequest, FailoverOutcome, FailoverRequest, ImportRequest, InstanceSettings,
+    InstanceStatus, InstanceSummary, ParameterInfo, ScalePlan, ScaleRequest, Spec, VerifyOrdered,
 };
 
 pub const INSTANCES: Call<(), Vec<InstanceStatus>> =
@@ -46,6 +46,11 @@ pub const SCALE: Call<ScaleRequest, ScalePlan> = post(
     "Change the number of shards, proxies or replicas",
 )
 .retry(Retry::Idempotent);
+pub const SET_AUTOSCALING: Call<Autoscaling, InstanceStatus> =
+    put("/v1/instances/{name}/autoscaling", OPERATOR, "Let an instance grow and shrink by itself");
+pub const END_AUTOSCALING: Call<(), InstanceStatus> =
+    delete("/v1/instances/{name}/autoscaling", OPERATOR, "Keep the present size from now on")
+        .retry(Retry::Idempotent);
 pub const FAILOVER: Call<FailoverRequest, FailoverOutcome> =
     post("/v1/instances/{name}/failover", OPERATOR, "Move the master without loss");
 pub const DRILL: Call<DrillRequest, DrillPlan> =

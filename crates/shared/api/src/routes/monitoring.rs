@@ -58,6 +58,7 @@ pub const METRICS: Call<(), MetricsAnswer> =
         .scope(Scope::RequestedMetrics);
 pub const LATEST_METRICS: Call<(), LatestMetrics> =
     get("/v1/metrics/latest", Anyone, "The newest value of every metric")
+        .query(&[query::SUBJECTS_OF, query::NAMES])
         .local()
         .scope(Scope::FilteredMetrics);
 pub const METRIC_NAMES: Call<(), Vec<MetricName>> =

@@ -81,11 +81,20 @@ pub(super) const NOW: Parameter = boolean(
 );
 pub(super) const OFFSET: Parameter =
     integer("offset", "The position of this part in the file, in bytes. Default: 0.");
+pub(super) const ONLY_INSTANCE: Parameter = text(
+    "instance",
+    "Only this instance and its alarms, without hosts. The answer then costs the same in any cluster.",
+);
 pub(super) const POINTS: Parameter =
     integer("points", "The approximate number of values in each series.");
 pub(super) const STATE: Parameter = text("state", "Identifies the attempt to sign in.");
 pub(super) const SUBJECTS: Parameter =
     text("subjects", "Processes, hosts or instances, separated by commas.");
+pub(super) const SUBJECTS_OF: Parameter = text(
+    "of",
+    "Only these subjects, separated by commas. `instance/NAME` includes the nodes and proxies of that instance. \
+     `instance/` and `host/` stand for all instances and all hosts.",
+);
 pub(super) const TO_MS: Parameter = integer("to_ms", "Not after this time.");
 pub(super) const TYPE: Parameter = text("type", "Only keys with values of this type.");
 pub(super) const WHO: Parameter =

@@ -156,6 +156,34 @@ fn a_host_is_drained_without_losing_a_write() {
 }
 
 #[test]
+fn a_rebalance_gives_new_hosts_their_share_without_losing_a_write() {
+    let mut hosts = Hosts::found(POLLUX, &[]);
+    hosts.join("b", &[]);
+    wait_apart(&hosts, &[]);
+    let port = testkit::ports::free_address().port().to_string();
+    run(&hosts, &["instance", "create", "second", "--port", &port]);
+    for name in ["c", "d"] {
+        hosts.join(name, &[]);
+        eventually("the memory of a new host", || hosts.host(name)?["usable_bytes"].as_u64());
+    }
+    let nodes =
+        || ["a", "b", "c", "d"].map(|name| Some(hosts.host(name)?["nodes"].as_array()?.len()));
+    let plan = run(&hosts, &["host", "rebalance", "--dry-run"]);
+    assert!(plan.contains("nodes that move: 2"), "{plan}");
+    assert_eq!(nodes(), [2, 2, 0, 0].map(Some));
+    let endpoints =
+        Vec::from_iter((1..=4).map(|it| format!("{}:{}", hosts.address(it), hosts.first.port())));
+    let oracle = Oracle::start_anywhere(&endpoints, 2);
+    oracle.wait_for(100);
+    run(&hosts, &["host", "rebalance"]);
+    assert_eq!(nodes(), [Some(1); 4]);
+    oracle.wait_for(100);
+    judge_all(&hosts, &endpoints, &oracle.stop());
+    let list = run(&hosts, &["host", "list"]);
+    assert!(list.contains("PROMISED") && list.contains("the loss of the largest host"), "{list}");
+}
+
+#[test]
 fn a_host_that_is_lost_for_good_is_removed_and_does_not_come_back_by_itself() {
     let (mut hosts, endpoints) = three(&[]);
     let before = wait_apart(&hosts, &[]);

@@ -1,4 +1,4 @@
-//! The figures of this host for charts and alarms, once a second, to every config server.
+//! The figures of this host for charts and alarms, once a second, to every config server. A fleet orders longer pauses.
 //!
 //! ```text
 //!   round --> couriers: POLLUX METRICS --> Board --.
@@ -13,6 +13,7 @@ mod machine;
 mod process;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -45,9 +46,15 @@ pub(crate) struct Board {
     round: watch::Sender<u64>,
     /// The newest answer of each process, by its name. One that is busy for long has done nothing else since.
     told: Mutex<BTreeMap<String, (ProcessId, Values)>>,
+    /// See [`api::HostOrders::metrics_seconds`].
+    seconds: AtomicU64,
 }
 
 impl Board {
+    pub(crate) fn report_every(&self, seconds: u64) {
+        self.seconds.store(seconds, Ordering::Relaxed);
+    }
+
     fn told(&self) -> MutexGuard<'_, BTreeMap<String, (ProcessId, Values)>> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -116,8 +123,11 @@ pub(crate) async fn keep(host: Arc<Host>, start: u64, running: watch::Receiver<O
         senders: BTreeMap::new(),
     };
     let mut tick = every(EVERY);
-    loop {
+    for second in 0_u64.. {
         tick.tick().await;
+        if !second.is_multiple_of(reporter.host.board.seconds.load(Ordering::Relaxed).max(1)) {
+            continue;
+        }
         reporter.host.board.round.send_modify(|round| *round += 1);
         sleep(ANSWERS).await;
         let running = running.borrow().clone();

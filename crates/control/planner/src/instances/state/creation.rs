@@ -8,8 +8,8 @@ use base::{NodeId, ShardId, SlotSet, UnixMs};
 
 use crate::instances::model::Settings;
 use crate::placement::addresses::is_same_place;
-use crate::placement::choice::{Spot, best_for_proxy, region, spread, spread_shards};
-use crate::state::{Command, Instance, Node, Rejected, Shard, State};
+use crate::placement::choice::{Spot, hosts_for_proxies, region, spread, spread_shards};
+use crate::state::{Command, Instance, Rejected, Shard, State};
 
 /// The first node of an instance has a port so far above that of the endpoint, or so far below it where there is none above.
 const PORTS_APART: u16 = 10_000;
@@ -144,6 +144,7 @@ impl State {
             shards: Vec::new(),
             proxies: 0,
             share_hosts: false,
+            autoscaling: None,
             deleting: false,
         };
         instance.set_zones(zones);
@@ -187,7 +188,7 @@ impl State {
         );
         let name = name.clone();
         self.instances.insert(name.clone(), instance);
-        self.backups.entry(name.clone()).or_default().since = at;
+        self.backups.get_or_default(name.clone()).since = at;
         self.leave_instance_event(at, EventKind::InstanceCreated, &name, message)
     }
 
@@ -205,38 +206,24 @@ impl State {
         }
     }
 
-    /// Ports that are taken at the address `ip`, as far as the state knows.
-    fn ports_at(&self, ip: IpAddr) -> BTreeSet<u16> {
+    /// The sockets of all processes, as far as the state knows.
+    fn sockets(&self) -> Vec<SocketAddr> {
         let parse = |address: &String| address.parse::<SocketAddr>().ok();
-        let of_node = |node: &Node| {
-            let written = node.address.iter().chain(&node.readable).filter_map(parse);
-            written.chain(self.own_port(node)).collect::<Vec<SocketAddr>>()
-        };
+        let of_nodes = self.nodes.values().flat_map(|node| {
+            node.address.iter().chain(&node.readable).filter_map(parse).chain(self.own_port(node))
+        });
         let servers = self.servers.values().filter_map(parse);
-        let all = self.nodes.values().flat_map(of_node).chain(servers);
-        let all = all.chain(self.sentinels.values().copied());
-        let there = all.filter(|at| is_same_place(*at, SocketAddr::new(ip, at.port())));
-        // Endpoints are wherever their masters and proxies are.
-        let endpoints = self.instances.values().flat_map(|it| [it.port(), it.tls_port()]);
-        there.map(|at| at.port()).chain(endpoints.flatten()).collect()
+        of_nodes.chain(servers).chain(self.sentinels.values().copied()).collect()
     }
-}
-
-/// Hosts for the proxies of a new instance. `region`: where its masters are.
-pub(crate) fn hosts_for_proxies(free: &[Spot<'_>], region: &str, proxies: u16) -> Vec<String> {
-    let mut chosen: Vec<Spot<'_>> = Vec::new();
-    for _ in 0..proxies {
-        let next = best_for_proxy(free, &chosen, region);
-        chosen.extend(next);
-    }
-    chosen.iter().map(|spot| spot.host.to_owned()).collect()
 }
 
 /// Gives ports to nodes of one instance.
 pub(crate) struct Ports<'a> {
     state: &'a State,
     instance: &'a Instance,
-    foreign: &'a BTreeSet<u16>,
+    /// The ports of other programs, and of all endpoints: an endpoint is wherever its master or its proxies are.
+    everywhere: BTreeSet<u16>,
+    sockets: Vec<SocketAddr>,
     /// By the address at which they are taken.
     taken: BTreeMap<IpAddr, BTreeSet<u16>>,
 }
@@ -245,9 +232,11 @@ impl<'a> Ports<'a> {
     pub(crate) fn new(
         state: &'a State,
         instance: &'a Instance,
-        foreign: &'a BTreeSet<u16>,
+        foreign: &BTreeSet<u16>,
     ) -> Ports<'a> {
-        Ports { state, instance, foreign, taken: BTreeMap::new() }
+        let endpoints = state.instances.values().flat_map(|it| [it.port(), it.tls_port()]);
+        let everywhere = endpoints.flatten().chain(foreign.iter().copied()).collect();
+        Ports { state, instance, everywhere, sockets: state.sockets(), taken: BTreeMap::new() }
     }
 
     /// For the nodes of several shards.
@@ -265,16 +254,20 @@ impl<'a> Ports<'a> {
     }
 
     /// The next one that is free on `host`.
-    fn take(&mut self, host: &str) -> Result<u16, Rejected> {
-        let Ports { state, instance, foreign, taken } = self;
+    pub(crate) fn take(&mut self, host: &str) -> Result<u16, Rejected> {
+        let Ports { state, instance, everywhere, sockets, taken } = self;
         let Some(endpoint) = state.reached_on(instance, host) else {
             let text = format!("{} is no address of an endpoint", instance.endpoint);
             return Err(Rejected::Conflict(text));
         };
-        let taken = taken.entry(endpoint.ip()).or_insert_with(|| state.ports_at(endpoint.ip()));
+        let taken = taken.entry(endpoint.ip()).or_insert_with(|| {
+            let is_there =
+                |at: &&SocketAddr| is_same_place(**at, SocketAddr::new(endpoint.ip(), at.port()));
+            sockets.iter().filter(is_there).map(SocketAddr::port).collect()
+        });
         let own = [Some(endpoint.port()), instance.tls_port()];
         let is_free = |port: &u16| {
-            !own.contains(&Some(*port)) && !taken.contains(port) && !foreign.contains(port)
+            !own.contains(&Some(*port)) && !taken.contains(port) && !everywhere.contains(port)
         };
         let Some(port) = candidates(endpoint.port()).find(is_free) else {
             return Err(Rejected::Conflict(format!("every port of host {host} is taken")));

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use api::EventKind;
+use api::{Autoscaling, EventKind};
 use base::{Durability, UnixMs};
 
 use crate::exclusions::Feature;
@@ -78,6 +78,38 @@ fn renew(entries: &mut BTreeMap<String, String>, changes: &BTreeMap<String, Opti
 }
 
 impl State {
+    pub(crate) fn set_autoscaling(
+        &mut self,
+        at: UnixMs,
+        name: &str,
+        policy: Option<Autoscaling>,
+        by: &str,
+    ) -> Result<Option<u64>, Rejected> {
+        let instance = self.instances.get_mut(name).filter(|instance| !instance.deleting);
+        let instance = instance.ok_or_else(|| Rejected::NotFound(format!("instance {name}")))?;
+        instance.autoscaling = policy;
+        let what = policy.map_or("off".to_owned(), |policy| policy.to_string());
+        let message = format!("autoscaling of {name}: {what}; by {by}");
+        Ok(Some(self.leave_instance_event(at, EventKind::Preferred, name, message)))
+    }
+
+    pub(crate) fn note_autoscaling(
+        &mut self,
+        at: UnixMs,
+        name: &str,
+        message: &str,
+    ) -> Result<Option<u64>, Rejected> {
+        if self.living(name)?.autoscaling.is_none() {
+            return Err(Rejected::Conflict(format!("the autoscaling of {name} is off")));
+        }
+        Ok(Some(self.leave_instance_event(
+            at,
+            EventKind::Preferred,
+            name,
+            format!("{name}: {message}"),
+        )))
+    }
+
     pub(crate) fn set_durability(
         &mut self,
         at: UnixMs,

@@ -34,7 +34,7 @@ impl Instance {
 
     /// Port of its endpoint.
     pub fn port(&self) -> Option<u16> {
-        self.endpoint.rsplit_once(':').and_then(|(_, port)| port.parse().ok())
+        addresses::port_of(&self.endpoint)
     }
 
     /// Port at which its clients may speak TLS, at the address of the endpoint.

@@ -2,5 +2,6 @@
 
 pub(crate) mod endpoints;
 mod facts;
-pub(crate) mod nodes;
+pub(crate) mod moves;
+mod nodes;
 pub(crate) mod proxies;

@@ -35,7 +35,7 @@ impl State {
             .hosts
             .keys()
             .filter(|name| is_free(name))
-            .map(|name| Spot::of(self, name, Some(instance)))
+            .map(|name| Spot::with_nodes(self, name, Some(instance)))
             .collect();
         if free.is_empty() && !self.hosts.is_empty() {
             let why = |name: &String| match self.is_draining(name) {
@@ -111,6 +111,7 @@ impl State {
                 mismatch: None,
                 full_sync: None,
                 retired: false,
+                replaces: None,
             },
         );
     }
@@ -139,7 +140,7 @@ impl State {
     }
 
     /// One node more for a shard that has a master to copy from.
-    fn place_node(
+    pub(super) fn place_node(
         &mut self,
         at: UnixMs,
         (id, epoch): (ShardId, Epoch),
@@ -157,7 +158,8 @@ impl State {
             return Err(Rejected::NotFound(format!("host {host}")));
         }
         let may_share = self.instance_of(id).is_some_and(|instance| instance.share_hosts);
-        let is_full = !may_share && self.nodes_of(host).any(|node| node.shard == id);
+        // Not by the index, which each new node of a batch would have to build again.
+        let is_full = !may_share && self.nodes.values().any(|it| it.shard == id && it.host == host);
         if self.is_draining(host) || is_full {
             return Err(Rejected::Conflict(format!("host {host} takes no node of {id}")));
         }
@@ -231,6 +233,11 @@ impl State {
         shard.in_sync.remove(&node);
         shard.joining.remove(&node);
         shard.set_version += 1;
+        for other in shard.nodes.clone().into_iter().chain([node]) {
+            if self.nodes.get(&other).is_some_and(|it| it.replaces.is_some()) {
+                self.node_mut(other)?.replaces = None;
+            }
+        }
         let retired = self.node_mut(node)?;
         retired.retired = true;
         let message = format!("removed {node} of {id} on host {}: {reason}", retired.host);

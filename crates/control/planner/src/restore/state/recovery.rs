@@ -20,8 +20,9 @@ use crate::access::model::InstanceAccess;
 use crate::backups::model::{Backups, Undo};
 use crate::exclusions::Feature;
 use crate::instances::model::{Limits, Settings};
-use crate::instances::state::creation::{Ports, Seat, hosts_for_proxies};
-use crate::placement::choice::{Spot, spread_to_homes};
+use crate::instances::state::creation::{Ports, Seat};
+use crate::placement::choice::{Spot, hosts_for_proxies, spread_to_homes};
+use crate::placement::load::Need;
 use crate::resharding::model::Leftover;
 use crate::restore::model::{Deleted, Keep, RecoveryChange, Restoration, SeededShard};
 use crate::state::{Command, Instance, Rejected, Shard, State};
@@ -74,7 +75,7 @@ impl State {
             }
             RecoveryChange::NoteKeys { instance, restored } => {
                 self.living(instance)?;
-                let backups = self.backups.entry(instance.clone()).or_default();
+                let backups = self.backups.get_or_default(instance.clone());
                 backups.keys_restored = Some(restored.clone());
                 Ok(None)
             }
@@ -140,7 +141,7 @@ impl State {
         let free = self.free_spots(instance, count, *share_hosts, silent)?;
         let homes: Vec<&BTreeSet<String>> =
             wanted.shards.iter().map(|shard| &shard.hosts).collect();
-        let spots = spread_to_homes(&free, &homes, count);
+        let spots = spread_to_homes(&free, &homes, count, Need::default());
         if let Some(shard) = wanted.shards.get(spots.len()) {
             let hosts: Vec<&str> = shard.hosts.iter().map(String::as_str).collect();
             return Err(Rejected::Conflict(format!(

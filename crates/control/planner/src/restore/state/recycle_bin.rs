@@ -131,13 +131,13 @@ impl State {
         }
         let shards = instance.shards.iter().filter_map(|id| self.shards.remove(id));
         let shards: Vec<Shard> = shards.map(at_rest).collect();
-        let nodes = self.nodes.extract_if(.., |_, node| instance.shards.contains(&node.shard));
+        let nodes = self.nodes.extract(|node| instance.shards.contains(&node.shard));
         let (retired, nodes): (Vec<Node>, Vec<Node>) =
-            nodes.map(|(_, node)| node).partition(|node| node.retired);
+            nodes.into_iter().partition(|node| node.retired);
         self.deleted_nodes.extend(retired.into_iter().map(|node| (node.id, node.host)));
         // They have no data.
-        let proxies = self.proxies.extract_if(.., |_, proxy| proxy.instance == name);
-        let mut proxy_hosts: Vec<String> = proxies.map(|(_, proxy)| proxy.host).collect();
+        let proxies = self.proxies.extract(|proxy| proxy.instance == name);
+        let mut proxy_hosts: Vec<String> = proxies.into_iter().map(|proxy| proxy.host).collect();
         proxy_hosts.extend(self.former_proxy_hosts.remove(name).unwrap_or_default());
         self.replacing.remove(name);
         for shard in &instance.shards {

@@ -15,6 +15,7 @@ use base::{Epoch, ShardId, SlotSet, UnixMs};
 
 use crate::instances::state::creation::{Ports, Seat};
 use crate::placement::choice::{Side, spread_to_homes};
+use crate::placement::load::Need;
 use crate::resharding::model::Leftover;
 use crate::restore::model::{Replacement, SeededShard, ShardChange};
 use crate::state::{Mastership, Rejected, Shard, State};
@@ -48,7 +49,7 @@ impl State {
         // Nothing can be refused from here on.
         let new = self.add_shard(name, lost.slots.clone(), lost.hash_seed, seats);
         let timeline = self.instances.get(name).and_then(|instance| self.timeline_of(instance));
-        let backups = self.backups.entry(name.clone()).or_default();
+        let backups = self.backups.get_or_default(name.clone());
         if has_slots {
             self.begin_timeline(name, new, at);
             self.copies.remove(name);
@@ -90,7 +91,7 @@ impl State {
         let hosts = free.iter().filter(|spot| spot.side != Side::Outside).count().max(1);
         let count = if may_share { count } else { count.min(hosts) };
         let homes = wanted.data.as_ref().map(|data| data.hosts.clone()).unwrap_or_default();
-        let spots = spread_to_homes(&free, &[&homes], count);
+        let spots = spread_to_homes(&free, &[&homes], count, Need::default());
         let seats = match instance.edition {
             Edition::Cluster => Ports::new(self, instance, &wanted.taken).seats(&spots)?.pop(),
             Edition::Single | Edition::Standard => spots

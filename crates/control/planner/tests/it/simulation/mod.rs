@@ -37,7 +37,7 @@ use planner::state::Shard;
 use site::Site;
 
 /// Worlds of an ordinary run. `./test --only seeds` runs 100 more.
-const SEEDS: u64 = 10;
+const SEEDS: u64 = 16;
 /// Length of the trouble, ms.
 const TROUBLE_MS: u64 = 60_000;
 /// What runs one world alone, behind its number.

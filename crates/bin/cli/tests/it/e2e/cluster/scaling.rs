@@ -1,5 +1,6 @@
 //! Other numbers of shards and another edition, while clients of many kinds write.
 
+mod autoscaling;
 mod handover;
 
 use testkit::cluster::running;

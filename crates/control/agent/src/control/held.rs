@@ -1,0 +1,44 @@
+//! Sends a report, and completes its answer: the leader leaves out the orders for nodes that the agent holds.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::client::{Client, ClientError};
+use api::{HostReport, NodeOrder, Renewed};
+use tokio::sync::watch;
+
+/// The config server parks a report for up to 400 ms; an answer that has not begun this much later is not coming.
+const SYNC_DEADLINE: Duration = Duration::from_secs(2);
+
+type Versioned = Option<(u64, Arc<[NodeOrder]>)>;
+
+/// The orders for nodes in the last answer that had a version.
+#[derive(Debug, Default)]
+pub(crate) struct HeldOrders(watch::Sender<Versioned>);
+
+impl HeldOrders {
+    /// Each exchange keeps the orders that its report names, so answers may overtake each other.
+    pub(crate) fn send(
+        &self,
+        client: Arc<Client>,
+        mut report: HostReport,
+        is_renewal: bool,
+    ) -> impl Future<Output = Result<Renewed, ClientError>> + use<> {
+        let (newest, held) = (self.0.clone(), self.0.borrow().clone());
+        async move {
+            if is_renewal {
+                return client.renew_within(&report, SYNC_DEADLINE).await;
+            }
+            report.held_nodes = held.as_ref().map(|(version, _)| *version);
+            let mut orders = client.sync_within(&report, SYNC_DEADLINE).await?;
+            match held.filter(|(version, _)| orders.nodes_version == Some(*version)) {
+                Some((_, nodes)) => orders.nodes = nodes.to_vec(),
+                None => {
+                    _ = newest
+                        .send_replace(orders.nodes_version.map(|it| (it, orders.nodes[..].into())))
+                }
+            }
+            Ok(Renewed::Orders(Box::new(orders)))
+        }
+    }
+}
