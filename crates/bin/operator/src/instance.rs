@@ -19,7 +19,7 @@ use crate::context::{self, Context, Error, LATER, SOON};
 use crate::resources::{
     BackupSpec, Condition, InstanceSpec, InstanceState, PolluxInstance, SecretKey,
 };
-use crate::{owners, services, tls};
+use crate::{autoscaling, owners, services, tls};
 
 /// With this annotation the operator creates the Secret of the password.
 const CREATE_PASSWORD: &str = "pollux.dev/create-password";
@@ -243,6 +243,13 @@ impl Pass<'_> {
         if instance.edition != edition || instance.becomes.is_some() {
             return waiting(format!("the edition changes to {edition}"));
         }
+        let policy = autoscaling::policy(spec)?;
+        match &policy {
+            Some(policy) => _ = pollux.set_autoscaling(name, policy).await?,
+            None if self.state.has_autoscaling => _ = pollux.end_autoscaling(name).await?,
+            None => {}
+        }
+        self.state.has_autoscaling = policy.is_some();
         // Size and durability may each depend on the other, so a refusal of one does not hold the other back.
         let scaled = scale(pollux, name, size(spec)).await;
         if spec.durability.is_some_and(|it| it != instance.durability) {
@@ -269,6 +276,8 @@ async fn scale(pollux: &Client, name: &str, size: ScaleRequest) -> Result<(), Er
 
 fn size(spec: &InstanceSpec) -> ScaleRequest {
     let InstanceSpec { shards, proxies, replicas, .. } = *spec;
+    let shards =
+        shards.filter(|_| spec.autoscaling.as_ref().is_none_or(|it| it.max_shards.is_none()));
     ScaleRequest { shards, proxies, replicas, ..ScaleRequest::default() }
 }
 

@@ -10,6 +10,7 @@
 //!
 //! The operator names no master, and stores only the status of its resources and the record of `owners`.
 
+mod autoscaling;
 mod context;
 mod hosts;
 mod instance;

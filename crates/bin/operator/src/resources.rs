@@ -54,6 +54,29 @@ pub(crate) struct InstanceSpec {
     pub tls: Option<bool>,
     /// A field that is left out keeps its value.
     pub backup: Option<BackupSpec>,
+    /// Lets the instance grow and shrink by itself. Left out, an autoscaling that this resource has switched on ends.
+    pub autoscaling: Option<AutoscalingSpec>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct AutoscalingSpec {
+    /// With `maxShards`, in the cluster edition. `shards` then counts only for a new instance. The default is 1.
+    #[schemars(range(min = 1, max = 1024))]
+    pub min_shards: Option<u16>,
+    #[schemars(range(min = 1, max = 1024))]
+    pub max_shards: Option<u16>,
+    /// The least `maxmemory` of each shard, such as `1gb`. Needs `maxMemory`, and no `maxmemory` among the parameters.
+    pub min_memory: Option<String>,
+    pub max_memory: Option<String>,
+    /// The instance grows before a shard uses this percentage of `maxmemory`. The default is 70.
+    #[schemars(range(min = 10, max = 95))]
+    pub memory_target: Option<u8>,
+    /// The instance gets more shards when each master uses this percentage of a core. The default is 60.
+    #[schemars(range(min = 10, max = 95))]
+    pub cpu_target: Option<u8>,
+    /// How long a smaller size must have been enough. The default is `30m`.
+    pub shrink_after: Option<String>,
 }
 
 impl PolluxInstance {
@@ -106,6 +129,8 @@ pub(crate) struct InstanceState {
     pub password_version: String,
     /// The parameters that get their defaults again when they leave the spec.
     pub parameters: Vec<String>,
+    /// This resource has switched autoscaling on.
+    pub has_autoscaling: bool,
 }
 
 #[derive(Clone, Debug, CustomResource, Serialize, Deserialize, KubeSchema)]
