@@ -346,6 +346,26 @@ test("a parameter is found and explained, and a mistyped name gets a suggestion"
   await dialog(page).getByRole("alert").filter({ hasText: "maxmemory-policy" }).waitFor();
 });
 
+test("autoscaling is switched on and off, and the hosts show their room", async () => {
+  const { page } = admin;
+  const policy = async () => (await instance(page, "default")).autoscaling;
+  const change = async (isOn, values) => {
+    await page.locator("dt", { hasText: "Autoscaling" }).locator("+ dd").getByRole("button").click();
+    await dialog(page).getByRole("checkbox", { name: "Change maxmemory" }).setChecked(isOn);
+    await fill(dialog(page), values);
+    await dialog(page).getByRole("button", { name: "Save" }).click();
+    await dialog(page).waitFor({ state: "detached" });
+  };
+  await go(page, "instances/default/settings");
+  await change(true, { "Least maxmemory": "64mb", "Greatest maxmemory": "128mb" });
+  assert.deepEqual((await policy()).maxmemory, { min: 64 << 20, max: 128 << 20 });
+  await page.getByText("64 MiB to 128 MiB for each shard").waitFor();
+  await change(false, {});
+  assert.equal(await policy(), undefined);
+  await go(page, "hosts");
+  await page.getByRole("heading", { name: "Memory for nodes" }).waitFor();
+});
+
 test("the master is killed, and the chart shows what happened", async () => {
   const { page } = admin;
   await go(page, `instances/${INSTANCE}?range=15m`);

@@ -1,6 +1,6 @@
 // Requests about instances, their backups, and the cluster. The path of a request decides the types of its body and
 // its response.
-import { get, patch, post, remove } from "../core/api.js";
+import { get, patch, post, put, remove } from "../core/api.js";
 
 export const status = () => get("/v1/status");
 export const cluster = () => get("/v1/cluster");
@@ -32,6 +32,12 @@ export const settings = (/** @type {string} */ name) => get("/v1/instances/{name
  * @param {Api.ScaleRequest} size
  */
 export const scale = (name, size) => post("/v1/instances/{name}/scale", { name }, size);
+/**
+ * @param {string} name
+ * @param {Api.Autoscaling} policy
+ */
+export const autoscale = (name, policy) => put("/v1/instances/{name}/autoscaling", { name }, policy);
+export const endAutoscaling = (/** @type {string} */ name) => remove("/v1/instances/{name}/autoscaling", { name });
 /**
  * @param {string} name
  * @param {Api.FailoverRequest} request
@@ -95,6 +101,8 @@ export const drain = (host, draining) => patch("/v1/hosts/{host}", { host }, { d
  * @param {boolean} lost
  */
 export const removeHost = (host, lost) => remove("/v1/hosts/{host}", { host, lost });
+export const capacity = () => get("/v1/capacity");
+export const rebalance = (/** @type {Api.RebalanceRequest} */ request) => post("/v1/rebalance", {}, request);
 export const zones = () => get("/v1/zones");
 /**
  * @param {string} zone

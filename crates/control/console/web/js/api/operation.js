@@ -9,7 +9,11 @@ export const metrics = (what, signal) => {
   const lists = { subjects: what.subjects.join(","), names: what.names.join(",") };
   return get("/v1/metrics", { ...what, ...lists }, signal);
 };
-export const latest = () => get("/v1/metrics/latest");
+/**
+ * @param {string} of subjects, or `instance/` and `host/` for all of a kind
+ * @param {string[]} [names] without them: all metrics
+ */
+export const latest = (of, names = []) => get("/v1/metrics/latest", { of, names: names.join(",") });
 
 // ---- alarms
 

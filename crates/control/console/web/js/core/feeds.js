@@ -2,7 +2,7 @@
 import * as instances from "../api/instances.js";
 import * as operation from "../api/operation.js";
 import { connection } from "./api.js";
-import { Feed } from "./live.js";
+import { Feed, feed } from "./live.js";
 import { session } from "./session.js";
 
 /** Events that are kept here. */
@@ -10,7 +10,6 @@ const EVENTS_COUNT_MAX = 5000;
 
 export const status = new Feed(instances.status, 2000);
 export const alarms = new Feed(operation.alarms, 5000);
-export const latest = new Feed(operation.latest, 2000);
 export const cluster = new Feed(instances.cluster, 10_000);
 
 /**
@@ -26,13 +25,21 @@ export const events = new Feed(async () => {
 
 status.isWatched = true;
 
+/**
+ * The newest metrics that one page shows. All metrics of a fleet would be many megabytes.
+ * @param {View.Self} self
+ * @param {string} of
+ * @param {string[]} [names]
+ */
+export const latest = (self, of, names) => feed(self, () => operation.latest(of, names), 2000);
+
 /** After a change: what it has changed is seen at once. */
 export function refreshAll() {
   for (const feed of [status, alarms, events]) if (feed.watchers.size > 0) void feed.now();
 }
 
 export function clearAll() {
-  [status, alarms, latest, cluster, events].forEach((feed) => feed.clear());
+  [status, alarms, cluster, events].forEach((feed) => feed.clear());
 }
 
 /**

@@ -2,6 +2,8 @@
 
 /** Longest pause after failures. */
 const PAUSE_MS_MAX = 60_000;
+/** The pause is at least this many times as long as the answer took, so that open pages cannot keep a fleet's leader busy. */
+const PAUSE_FACTOR = 8;
 
 /**
  * @template T
@@ -70,6 +72,7 @@ export class Feed {
     this.asking?.abort();
     if (this.watchers.size === 0) return;
     const asking = (this.asking = new AbortController());
+    const begun = Date.now();
     try {
       const value = await this.load(asking.signal);
       if (this.asking !== asking) return;
@@ -86,7 +89,8 @@ export class Feed {
     this.watchers.forEach((watcher) => watcher());
     const pause = Math.min(PAUSE_MS_MAX, Math.max(1000, this.every) * 2 ** this.failures);
     if (this.failures > 0) this.later(pause);
-    else if (this.every > 0) this.later(this.every);
+    else if (this.every > 0)
+      this.later(Math.max(this.every, Math.min(PAUSE_MS_MAX, PAUSE_FACTOR * (Date.now() - begun))));
   }
 
   /** @param {number} ms */

@@ -1,4 +1,5 @@
 // The machines of the cluster, its config servers, and how a new host joins.
+import { rebalance } from "../actions/growth.js";
 import * as instances from "../api/instances.js";
 import * as clock from "../core/clock.js";
 import * as feeds from "../core/feeds.js";
@@ -7,7 +8,7 @@ import { feed } from "../core/live.js";
 import { link } from "../core/router.js";
 import { may } from "../core/session.js";
 import { h } from "../core/view.js";
-import { badge, button, copyable, empty, meter, section, shown } from "../parts/basics.js";
+import { badge, button, copyable, empty, facts, meter, section, shown } from "../parts/basics.js";
 import { openDialog } from "../parts/dialog.js";
 import { act, ask } from "../parts/form.js";
 import { table } from "../parts/table.js";
@@ -27,7 +28,8 @@ export const hostBadge = (host) =>
 /** @type {View.Make<import("../pages.js").PageProps>} */
 export const Page = (self) => {
   feeds.status.use(self);
-  feeds.latest.use(self);
+  const latest = feeds.latest(self, "host/");
+  const capacity = feed(self, () => instances.capacity(), 5000);
   feeds.cluster.use(self);
   const invites = feed(self, () => instances.invites(), 15_000);
   const trust = feed(self, () => instances.trust(), 60_000);
@@ -45,10 +47,14 @@ export const Page = (self) => {
         h(
           "div",
           { class: "actions" },
+          isAdmin && (feeds.status.value?.hosts.length ?? 0) > 1 ? button("Rebalance…", rebalance) : null,
           isAdmin ? button("Let a host join…", () => invite(again), { kind: "primary", icon: "plus" }) : null,
         ),
       ),
-      shown(feeds.status, ({ hosts }) => hostTable(hosts), 6),
+      capacity.value?.usable_bytes
+        ? section("Memory for nodes", capacityFacts(capacity.value), { key: "capacity" })
+        : null,
+      shown(feeds.status, ({ hosts }) => hostTable(hosts, latest.value), 6),
       (zones.value ?? []).length > 1 ? section("Zones", zoneTable(zones.value ?? []), { flush: true }) : null,
       h(
         "div",
@@ -67,14 +73,34 @@ export const Page = (self) => {
   };
 };
 
-/** @param {Api.HostStatus[]} hosts */
-function hostTable(hosts) {
+/** @param {Api.Capacity} capacity */
+function capacityFacts({ usable_bytes, promised_bytes, free_bytes, largest_host, largest_zone }) {
+  const outcome = (/** @type {Api.Loss} */ { name, nodes, unplaced_nodes, unplaced_bytes }) =>
+    unplaced_nodes === 0
+      ? badge("well", `${name}: would fit`)
+      : badge(
+          "look",
+          `${name}: no room for ${format.count(unplaced_nodes)} of ${format.plural(nodes, "node")}, ${format.bytes(unplaced_bytes)}`,
+        );
+  return facts([
+    ["Promised", meter(promised_bytes, usable_bytes, format.bytes, "Promised")],
+    ["Free", format.bytes(free_bytes)],
+    !!largest_host && ["Loss of the largest host", outcome(largest_host)],
+    !!largest_zone && ["Loss of the largest zone", outcome(largest_zone)],
+  ]);
+}
+
+/**
+ * @param {Api.HostStatus[]} hosts
+ * @param {Api.LatestMetrics | undefined} latest
+ */
+function hostTable(hosts, latest) {
   if (hosts.length === 0)
     return empty(
       "No host has joined yet",
       "Let one join: it gets a token, and its agent starts the nodes of instances.",
     );
-  const rows = hosts.map((host) => ({ host, figures: feeds.latest.value?.subjects[`host/${host.name}`] ?? {} }));
+  const rows = hosts.map((host) => ({ host, figures: latest?.subjects[`host/${host.name}`] ?? {} }));
   const used = (
     /** @type {Record<string, number>} */ figures,
     /** @type {string} */ all,
@@ -128,6 +154,11 @@ function hostTable(hosts) {
             format.bytes,
             "Memory",
           ),
+      },
+      {
+        title: "Promised",
+        by: ({ host }) => (host.usable_bytes ? host.promised_bytes / host.usable_bytes : undefined),
+        show: ({ host }) => meter(host.promised_bytes, host.usable_bytes ?? undefined, format.bytes, "Promised"),
       },
       {
         title: "Disk",

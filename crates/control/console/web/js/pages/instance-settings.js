@@ -1,4 +1,5 @@
 // Parameters of an instance with their history, its shape, and its end.
+import { autoscale, autoscalingText } from "../actions/growth.js";
 import * as actions from "../actions/instance.js";
 import * as change from "../actions/settings.js";
 import * as data from "../api/data.js";
@@ -208,6 +209,7 @@ function shape(instance, settings, specs, again) {
       change.edition(instance),
     ),
     row("Size", size.filter(Boolean).join(", "), instance.edition === "cluster" ? () => actions.scale(instance) : null),
+    row("Autoscaling", autoscalingText(instance), () => autoscale(instance)),
     row("Specification", spec ? `${spec.name}: ${change.specText(spec)}` : "none", () =>
       change.spec(instance, specs, spec?.name ?? "", again),
     ),

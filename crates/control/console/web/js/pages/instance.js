@@ -24,7 +24,7 @@ const NODES_SHOWN = 12;
 /** @type {View.Make<import("../pages.js").PageProps>} */
 export const Page = (self, { values: { name } }) => {
   feeds.status.use(self);
-  feeds.latest.use(self);
+  const latest = feeds.latest(self, `instance/${name}`);
   feeds.events.use(self);
   feeds.alarms.use(self);
   const operations = feed(self, (signal) => instances.operations(name, signal), REFRESH_MS);
@@ -40,7 +40,7 @@ export const Page = (self, { values: { name } }) => {
       h(
         "div",
         { class: "columns wide-first" },
-        nodes(instance, query.get("node") ?? ""),
+        nodes(instance, query.get("node") ?? "", latest.value),
         section("Safety", safety(instance)),
       ),
       instance.proxies.length > 0 ? proxies(instance) : null,
@@ -143,10 +143,11 @@ const hostLink = (name) =>
 /**
  * @param {Api.InstanceStatus} instance
  * @param {string} pointed
+ * @param {Api.LatestMetrics | undefined} latest
  */
-function nodes(instance, pointed) {
+function nodes(instance, pointed, latest) {
   const rows = instance.shards.flatMap((shard) =>
-    shard.nodes.map((node) => ({ node, shard, figures: feeds.latest.value?.subjects[node.id] ?? {} })),
+    shard.nodes.map((node) => ({ node, shard, figures: latest?.subjects[node.id] ?? {} })),
   );
   const order = { down: 0, look: 1, well: 2 };
   /** @type {import("../parts/table.js").Column<typeof rows[0]>[]} */

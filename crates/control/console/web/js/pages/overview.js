@@ -9,7 +9,7 @@ import { link } from "../core/router.js";
 import { isLimited, mayForCluster } from "../core/session.js";
 import { h } from "../core/view.js";
 import { badge, empty, facts, mark, meter, prose, section, shown, tag, when } from "../parts/basics.js";
-import { now } from "../parts/figures.js";
+import { NOW, now } from "../parts/figures.js";
 import { eventTable } from "../parts/happened.js";
 import { icon } from "../parts/icon.js";
 import { sparkline } from "../parts/sparkline.js";
@@ -25,7 +25,7 @@ const EVENTS_SHOWN = 8;
 export const Page = (self) => {
   feeds.status.use(self);
   feeds.alarms.use(self);
-  feeds.latest.use(self);
+  const latest = feeds.latest(self, "instance/", NOW);
   feeds.cluster.use(self);
   feeds.events.use(self);
   const lines = feed(self, fetchLines, 10_000);
@@ -35,7 +35,7 @@ export const Page = (self) => {
       "div",
       { class: "page" },
       h("div", { class: "title" }, h("h1", null, "Instances"), h("div", { class: "actions" }, actions())),
-      shown(feeds.status, (status) => overview(status, lines.value), 6),
+      shown(feeds.status, (status) => overview(status, lines.value, latest.value), 6),
     );
 };
 
@@ -60,13 +60,14 @@ const actions = () => [
 /**
  * @param {Api.Status} status
  * @param {Api.MetricsAnswer | undefined} lines
+ * @param {Api.LatestMetrics | undefined} latest
  */
-function overview(status, lines) {
+function overview(status, lines, latest) {
   const instances = status.instances.filter((instance) => !instance.deleting);
   if (instances.length === 0) return first(status);
   return [
     summary(status, instances),
-    instanceTable(instances, lines),
+    instanceTable(instances, lines, latest),
     h(
       "div",
       { class: "columns wide-first" },
@@ -170,9 +171,8 @@ function problems(status, instances, raised) {
   const ofStatus = instances
     .filter(({ name }) => !told.has(name))
     .flatMap((instance) => health.findings(instance).map((one) => ({ ...one, instance: instance.name })));
-  const known = (/** @type {string} */ warning) =>
-    instances.some(({ name, warnings }) => warnings.some((text) => warning === `instance ${name}: ${text}`));
-  const others = status.warnings.filter((text) => !known(text));
+  const known = new Set(instances.flatMap(({ name, warnings }) => warnings.map((text) => `instance ${name}: ${text}`)));
+  const others = status.warnings.filter((text) => !known.has(text));
   const ofCluster = others.map((text) => ({ state: /** @type {health.Word} */ ("look"), instance: "", text }));
   return [...ofAlarms, ...ofStatus, ...ofCluster].sort(
     (a, b) => Number(b.state === "down") - Number(a.state === "down"),
@@ -190,13 +190,14 @@ function shape(instance) {
 /**
  * @param {Api.InstanceStatus[]} instances
  * @param {Api.MetricsAnswer | undefined} lines
+ * @param {Api.LatestMetrics | undefined} latest
  */
-function instanceTable(instances, lines) {
+function instanceTable(instances, lines, latest) {
   const raised = (feeds.alarms.value?.raised ?? []).filter((alarm) => !alarm.silenced);
   const rows = instances.map((instance) => ({
     instance,
     word: health.wordOf(instance, raised),
-    now: now(feeds.latest.value, instance.name),
+    now: now(latest, instance.name),
     alarms: raised.filter((alarm) => alarm.instance === instance.name).length,
   }));
   const order = { down: 0, look: 1, well: 2 };

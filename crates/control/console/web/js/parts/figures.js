@@ -256,6 +256,20 @@ function share(hits, misses) {
 
 // ---- the newest figures
 
+/** The metrics that `now` reads. */
+export const NOW = [
+  "commands_read",
+  "commands_write",
+  "commands_other",
+  "latency_read_us_p99",
+  "latency_write_us_p99",
+  "memory_used_bytes",
+  "memory_limit_bytes",
+  "clients",
+  "clients_limit",
+  "keys",
+];
+
 /**
  * What an instance does now. `undefined`: not known.
  * @param {Api.LatestMetrics | undefined} latest

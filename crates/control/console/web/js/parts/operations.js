@@ -20,6 +20,7 @@ const INTERNAL_FIELDS = ["timeline", "position", "cut", "cluster", "newest_shard
 /** Only administrators may cancel these kinds. */
 const FOR_ADMINISTRATORS = [
   "drain",
+  "rebalance",
   "import",
   "migration-start",
   "erase",
