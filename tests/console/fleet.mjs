@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { newPage, startBrowser } from "./browser.mjs";
 
 const { POLLUX_BIN = "", POLLUX_DIR = "", PICTURES } = process.env;
-const printed = execFileSync(POLLUX_BIN, ["user", "link", "--dir", POLLUX_DIR], { encoding: "utf8" });
+const printed = execFileSync(POLLUX_BIN, ["user", "link", "admin", "--dir", POLLUX_DIR], { encoding: "utf8" });
 const link = new URL(/https?:\S+/.exec(printed)?.[0] ?? "");
 
 const browser = await startBrowser();
