@@ -69,6 +69,7 @@ impl Client {
     }
 
     /// Sends a command as a person types it, with one space between its words, and gives its reply.
+    #[track_caller]
     pub fn say(&mut self, command: &str) -> Response {
         self.ask(command);
         self.hear()
@@ -90,6 +91,7 @@ impl Client {
     }
 
     /// The next reply, or push.
+    #[track_caller]
     pub fn hear(&mut self) -> Response {
         self.receive().expect("a reply").0
     }

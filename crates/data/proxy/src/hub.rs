@@ -390,8 +390,13 @@ impl Hub {
         lock(&self.redirect_targets).contains(&id)
     }
 
-    pub(crate) fn forget_client(&self, id: u64) {
+    /// No other thread finds the client from now on, so the client cannot become the target of a redirect any more.
+    pub(crate) fn hide_client(&self, id: u64) {
         lock(&self.places).remove(&id);
+    }
+
+    pub(crate) fn forget_client(&self, id: u64) {
+        self.hide_client(id);
         lock(&self.redirect_targets).remove(&id);
         self.clients.fetch_sub(1, Ordering::Relaxed);
     }

@@ -181,6 +181,7 @@ impl Worker {
         if let Some(request) = client.deferred.take() {
             input = [request, input].concat();
         }
+        relay.env.hub.hide_client(client.id);
         let (client, busy) = (client.save(monitored, &relay.env), relay.env.hub.busy.clone());
         relay.forget_client(token);
         Some(SavedConnection { socket, client, input, output, busy })

@@ -50,7 +50,8 @@ fn clients_go_on_when_their_proxies_are_removed() {
     let site = running(POLLUX, &["--shards", "2", "--proxies", "3"]);
     let instance = Instance::ready(&site, "default");
     let scene = Scene { proxies: instance.proxies(), instance };
-    let states = [session, buffers, transactions, waits, caches, counters, queues, messages];
+    // From nine clients on, a proxy shares idle clients. The clients of `caches` must not reach the staying proxy that way.
+    let states = [caches, session, buffers, transactions, waits, counters, queues, messages];
     let sequels = states.map(|prepare| prepare(&scene));
     site.run_line("instance scale default --proxies 1");
     assert!(scene.proxies[1..].iter().all(|pid| !site.pids().contains(pid)), "a proxy still runs");
