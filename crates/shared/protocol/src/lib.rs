@@ -7,6 +7,7 @@
 //! | [`handshake`] | `POLLUX HELLO`, which opens every internal connection |
 //! | [`message`] | the JSON in the arguments and replies of the verbs |
 //! | [`global`] | orders, reports and calls of global instances |
+//! | [`cuts`] | how long and how often masters hold their writes for a cut |
 //! | [`proxied`] | the notes that a node pushes to a proxy, and pops that only peek |
 //! | [`client`] | a RESP client without a socket |
 //! | [`parameters`] | the parameters of redis.conf: types, defaults, descriptions |
@@ -15,6 +16,7 @@
 
 mod capability;
 pub mod client;
+pub mod cuts;
 pub mod global;
 pub mod handshake;
 pub mod memory;

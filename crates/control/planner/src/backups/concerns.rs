@@ -113,7 +113,9 @@ pub(crate) fn topics(
     // A new leader, and one that was started with all others, give the next backup the time that it takes.
     let late = why_late(desired, observed, instance);
     let late = late.filter(|_| backups.is_late || !is_new(observed, now));
-    let archive = behind.flatten().into_iter().chain(warnings(observed, instance));
+    let uncut = backups.policy.is_on().then(|| why_uncut(desired, observed, instance, now));
+    let archive =
+        [behind, uncut].into_iter().flatten().flatten().chain(warnings(observed, instance));
     let archive = archive.map(|text| (Topic::Archive, text));
     let gap = gap.flatten().map(|text| (Topic::Gap, text));
     let damage = newest_damage(observed, instance).map(|text| (Topic::Damage, text));
@@ -151,6 +153,25 @@ fn why_behind(
         format!(
             "its archive lags {} min: if everything else is lost now, that much is missing",
             lag_ms / MINUTE_MS
+        )
+    })
+}
+
+/// Why a restore would end long before the newest changes, although the stores may have these changes.
+fn why_uncut(
+    desired: &State,
+    observed: &Observed,
+    instance: &Instance,
+    now: Tick,
+) -> Option<String> {
+    let mut masters = instance.shards.iter().filter_map(|id| desired.shards.get(id));
+    let overdue = |shard| observed.live_master(desired, shard, now)?.cut_overdue_seconds;
+    let overdue_ms = masters.find_map(overdue)? * 1_000;
+    (overdue_ms > LAG_MS_MAX).then(|| {
+        format!(
+            "the changes of the last {} min cannot be restored: its shards have marked no common moment in their logs. \
+             Check that all masters run, reach each other, and have CPU time to spare",
+            overdue_ms / MINUTE_MS
         )
     })
 }

@@ -9,14 +9,18 @@
 use std::collections::BTreeMap;
 
 use base::{Position, ShardId, Tick};
+use protocol::cuts;
 
 use crate::observed::Observed;
 use crate::state::{Instance, Shard, State};
 
 /// Answers of a master that may be older than the request: on the way to the agent, at the agent, and on the way to the leader.
 const ANSWERS_IN_FLIGHT: u32 = 3;
-/// The time that the masters of several shards usually need to write a cut after a write, ms. A restore ends at a cut.
-const CUT_MS: u64 = 2_500;
+
+/// The time that the masters usually need to write a cut after a write, ms. A restore ends at a cut.
+fn cut_ms(shards_count: usize) -> u64 {
+    if shards_count > 1 { cuts::interval_ms_max(shards_count) * 5 / 2 } else { 0 }
+}
 
 /// The result of [`LastWrites::poll`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -84,7 +88,7 @@ impl LastWrites {
         else {
             return Archiving::Done;
         };
-        let cut_ms = if instance.shards.len() > 1 { CUT_MS } else { 0 };
+        let cut_ms = cut_ms(instance.shards.len());
         let (mut behind, mut failure) = (None, None);
         let shards = instance.shards.iter().filter_map(|id| desired.shards.get(id));
         for shard in shards.filter(|shard| !desired.is_new(shard)) {

@@ -177,7 +177,10 @@ impl Executor {
         let is_cleaning_up = self.expiry.is_running()
             || self.node.eviction.is_unfinished
             || self.node.follower.sink.as_ref().is_some_and(|sink| sink.is_busy(monotonic_clock()));
-        if !self.node.front.ready.is_empty() || !self.deferred.is_empty() {
+        // The coordinator of a cut ends its own hold at the end of a turn.
+        let is_released =
+            !self.held.is_empty() && self.node.env.holds.is_empty() && !self.keys.waits_for_log;
+        if !self.node.front.ready.is_empty() || !self.deferred.is_empty() || is_released {
             Duration::ZERO
         } else if self.keys.is_log_behind() {
             // Writers may wait for a checkpoint.

@@ -579,7 +579,8 @@ impl Replication {
             // Also without `proxy-cache-bytes`: a proxy may have other settings than this node.
             around.keys.interest.caches.begin_mastership(monotonic_clock());
             // What the former master has promised for a cut holds for this one, too.
-            around.env.holds.cut_until = around.keys.newest_cut().held_until();
+            around.env.holds.cut_until =
+                around.keys.newest_cut().held_until(protocol::cuts::HOLD_MS_MIN);
         }
         tracing::info!(epoch = %self.epoch, newest, "master");
         Ok(())

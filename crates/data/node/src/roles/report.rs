@@ -161,6 +161,7 @@ impl Replication {
             usage: (phase == NodePhase::Ready).then(|| usage(node, keys)),
             // The agent measures the process.
             memory_bytes: 0,
+            cut_overdue_seconds: Some(node.cuts.overdue_seconds(now)).filter(|it| *it > 0),
             direct_clients: node.direct_clients(),
             takes_settings: true,
             capabilities: Capabilities::ALL,

@@ -159,6 +159,9 @@ pub struct NodeState {
     /// `None`: no client has bypassed the proxies lately, or the node is older than 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub direct_clients: Option<DirectClients>,
+    /// Of the first shard's master: for how long the masters have failed to draw a cut.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut_overdue_seconds: Option<u64>,
     /// It takes `POLLUX SETTINGS`.
     #[serde(default)]
     pub takes_settings: bool,
@@ -243,6 +246,7 @@ impl NodeState {
             removals: Vec::new(),
             removal_runs: Vec::new(),
             direct_clients: None,
+            cut_overdue_seconds: None,
             memory_bytes: 0,
             usage: None,
             takes_settings: false,

@@ -58,8 +58,8 @@ const LOG_PER_IMAGE: u64 = 4;
 const PATIENCE: u32 = 3;
 /// On a short disk this many failures are tried again after a second.
 const QUICK_RETRIES: u32 = 10;
-/// Several shards can be restored only at a cut, and the first cut after an image comes within this time, ms.
-const FIRST_CUT_MS: u64 = 3_000;
+/// Several shards can be restored only at a cut, and the first cut after an image comes within this many attempts.
+const FIRST_CUT_ATTEMPTS: u64 = 3;
 const GAPS_TOLD: usize = 16;
 const BACKUPS_TOLD: usize = 64;
 
@@ -456,8 +456,10 @@ impl Archiver {
                 // Nothing was written since.
                 to.at_ms = self.whole_at.map_or(to.at_ms, |(at, _)| at.max(to.at_ms));
             }
-            if self.cut_at().is_some() && self.order.instance.shards.len() > 1 {
-                from.at_ms = from.at_ms.plus_ms(FIRST_CUT_MS).min(to.at_ms);
+            let shards_count = self.order.instance.shards.len();
+            if self.cut_at().is_some() && shards_count > 1 {
+                let wait_ms = FIRST_CUT_ATTEMPTS * protocol::cuts::interval_ms_max(shards_count);
+                from.at_ms = from.at_ms.plus_ms(wait_ms).min(to.at_ms);
             }
             (from, to)
         });

@@ -16,6 +16,20 @@ const END_US: u64 = 3_500_000;
 /// The newest write of each shard that somebody has heard of.
 type Known = [u64; SHARDS];
 
+/// The hold of an instance with many shards, whose cuts often need a confirmation.
+const LONG_HOLD_MS: u64 = 60;
+
+/// A rule that the masters of a run break.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Flaw {
+    /// Masters hold for 2 ms only.
+    ShortHold,
+    /// Masters confirm each RELEASE.
+    BlindConfirmation,
+    /// The first master writes while it waits for confirmations.
+    NoOwnHold,
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Op {
     /// Numbers grow. `known`: what the data rests on from here on.
@@ -87,6 +101,14 @@ enum Words {
     Release(u64),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Answer {
+    Ready(Ready),
+    Held,
+    Confirmed,
+    Refused,
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Command {
@@ -107,8 +129,7 @@ enum Event {
     Answer {
         epoch: u64,
         question: u64,
-        answer: Option<Ready>,
-        is_held: bool,
+        answer: Answer,
     },
     /// The first shard looks what has come.
     CommandContext,
@@ -140,17 +161,19 @@ struct World {
     masters: Vec<Master>,
     clients: [Known; CLIENTS],
     drawer: CutCoordinator,
-    /// Number of the newest question, and what was answered: ready, held, refused.
+    /// Number of the newest question, and its answers.
     question: u64,
-    answers: (Vec<Ready>, usize, bool),
+    answers: Vec<Answer>,
     /// When the last question arrives at each shard: a link keeps the order.
     links_us: [u64; SHARDS],
-    /// Masters hold for 2 ms only.
-    is_hasty: bool,
+    hold_ms: u64,
+    flaw: Option<Flaw>,
+    /// The cuts that were written after a confirmation.
+    confirmed: usize,
 }
 
 impl World {
-    fn new(seed: u64, is_hasty: bool) -> World {
+    fn new(seed: u64, hold_ms: u64, flaw: Option<Flaw>) -> World {
         let mut world = World {
             random: Random::new(seed),
             now_us: 0,
@@ -161,9 +184,11 @@ impl World {
             clients: [Known::default(); CLIENTS],
             drawer: CutCoordinator::default(),
             question: 0,
-            answers: (Vec::new(), 0, false),
+            answers: Vec::new(),
             links_us: [0; SHARDS],
-            is_hasty,
+            hold_ms,
+            flaw,
+            confirmed: 0,
         };
         for _ in 0..SHARDS {
             let master = world.new_master(Vec::new(), 0);
@@ -208,14 +233,13 @@ impl World {
             // It has read the mark soon after that was written.
             let read_us = (at_us + self.between(0, 300)).min(self.now_us);
             master.cut = NewestCut::read(number, master.clock(read_us));
-            master.held_until = self.hold(master.cut);
+            master.held_until = self.hold(master.cut, HOLD_MS_MIN);
         }
         master
     }
 
-    fn hold(&self, cut: NewestCut) -> Option<Tick> {
-        let until = cut.held_until()?;
-        Some(if self.is_hasty { Tick(until.0 - 18_000_000) } else { until })
+    fn hold(&self, cut: NewestCut, hold_ms: u64) -> Option<Tick> {
+        cut.held_until(if self.flaw == Some(Flaw::ShortHold) { 2 } else { hold_ms })
     }
 
     fn run(&mut self) {
@@ -245,11 +269,9 @@ impl World {
                     self.answer(shard, question, words);
                 }
             }
-            Event::Answer { epoch, question, answer, is_held } => {
+            Event::Answer { epoch, question, answer } => {
                 if self.masters[0].epoch == epoch && self.question == question {
-                    self.answers.0.extend(answer);
-                    self.answers.1 += usize::from(is_held);
-                    self.answers.2 |= answer.is_none() && !is_held;
+                    self.answers.push(answer);
                 }
             }
             Event::CommandContext => {
@@ -299,47 +321,59 @@ impl World {
     fn answer(&mut self, shard: usize, question: u64, words: Words) {
         let now_us = self.now_us;
         let master = &mut self.masters[shard];
-        let (answer, is_held) = match words {
-            Words::Ready => (master.ready(now_us), false),
+        let answer = match words {
+            Words::Ready => master.ready(now_us).map_or(Answer::Refused, Answer::Ready),
             Words::Hold(number) => {
                 let is_held = master.ready(now_us).is_some() && master.mark(number, now_us);
                 if is_held {
                     let cut = master.cut;
-                    self.masters[shard].held_until = self.hold(cut);
-                    if self.random.chance(40) {
+                    // A master of 0.5.0 holds for the shortest time.
+                    let hold_ms = if self.random.chance(20) { HOLD_MS_MIN } else { self.hold_ms };
+                    self.masters[shard].held_until = self.hold(cut, hold_ms);
+                    if self.random.chance(if self.hold_ms == HOLD_MS_MIN { 40 } else { 10 }) {
                         let at_us = self.now_us + self.between(0, 4_000);
                         self.add(at_us, Event::Successor { shard });
                     }
                 }
-                (None, is_held)
+                if is_held { Answer::Held } else { Answer::Refused }
             }
             Words::Release(number) => {
                 if master.cut.number == number {
                     master.held_until = None;
                 }
-                return;
+                let is_confirmed = master.cut.is_last(number, master.log.len() as u64)
+                    || self.flaw == Some(Flaw::BlindConfirmation);
+                if is_confirmed { Answer::Confirmed } else { Answer::Refused }
             }
         };
         let (at_us, epoch) = (self.arrival_us(), self.masters[0].epoch);
-        self.add(at_us, Event::Answer { epoch, question, answer, is_held });
+        self.add(at_us, Event::Answer { epoch, question, answer });
     }
 
     fn draw(&mut self) {
-        let (ready, held, is_refused) = &self.answers;
-        let heard = match (ready.len(), held) {
-            _ if *is_refused => Heard::Missing,
-            (_, 2) => Heard::Held,
-            (2, _) => Heard::Ready(ready.clone()),
+        let heard = match self.answers[..] {
+            _ if self.answers.contains(&Answer::Refused) => Heard::Missing,
+            [Answer::Held, Answer::Held] => Heard::Held,
+            [Answer::Confirmed, Answer::Confirmed] => Heard::Confirmed,
+            [Answer::Ready(one), Answer::Ready(other)] => Heard::Ready(vec![one, other]),
             _ => Heard::Nothing,
         };
-        let now = self.masters[0].clock(self.now_us);
-        let own = self.masters[0].ready(self.now_us);
-        match self.drawer.step(now, heard, own) {
+        let (first, was_confirming) = (&mut self.masters[0], self.drawer.is_confirming());
+        let own_hold = first.held_until.take_if(|_| was_confirming);
+        let (now, own) = (first.clock(self.now_us), first.ready(self.now_us));
+        match self.drawer.step(now, heard, own, self.hold_ms) {
+            Act::Nothing if self.drawer.is_confirming() => first.held_until = own_hold,
             Act::Nothing => {}
             Act::Ask => self.ask(Words::Ready),
             Act::Hold(number) => self.ask(Words::Hold(number)),
             Act::Write(number) => {
-                assert!(self.masters[0].mark(number, self.now_us), "it is newer than all others");
+                assert!(first.mark(number, self.now_us), "it is newer than all others");
+                self.confirmed += usize::from(was_confirming);
+                self.ask(Words::Release(number));
+            }
+            Act::Confirm(number) => {
+                let holds = self.flaw != Some(Flaw::NoOwnHold);
+                first.held_until = holds.then(|| now.plus_ms(self.hold_ms));
                 self.ask(Words::Release(number));
             }
             Act::Release(number) => self.ask(Words::Release(number)),
@@ -348,9 +382,11 @@ impl World {
 
     fn ask(&mut self, words: Words) {
         self.question += 1;
-        self.answers = (Vec::new(), 0, false);
+        self.answers.clear();
         for shard in 1..SHARDS {
-            let at_us = self.arrival_us().max(self.links_us[shard]);
+            // Many shards are asked one after the other.
+            let queued_us = self.between(0, 500) * (self.hold_ms - HOLD_MS_MIN);
+            let at_us = (self.arrival_us() + queued_us).max(self.links_us[shard]);
             self.links_us[shard] = at_us;
             let (epoch, question) = (self.masters[shard].epoch, self.question);
             self.add(at_us, Event::Question { shard, epoch, question, words });
@@ -420,30 +456,38 @@ fn joined(one: Known, other: Known) -> Known {
     std::array::from_fn(|shard| one[shard].max(other[shard]))
 }
 
-/// Cuts of all runs, and wrong ones among them.
-fn runs(is_hasty: bool) -> (usize, usize) {
-    let (mut cuts, mut wrong) = (0, 0);
+/// The cuts of all runs, the confirmed cuts, and the wrong cuts.
+fn runs(hold_ms: u64, flaw: Option<Flaw>) -> [usize; 3] {
+    let (mut cuts, mut confirmed, mut wrong) = (0, 0, 0);
     for seed in 1..=SEEDS {
-        let mut world = World::new(seed, is_hasty);
+        let mut world = World::new(seed, hold_ms, flaw);
         world.run();
         let found = world.judge();
-        assert!(is_hasty || found.1 == 0, "seed {seed}: an effect without its cause");
-        (cuts, wrong) = (cuts + found.0, wrong + found.1);
+        assert!(flaw.is_some() || found.1 == 0, "seed {seed}: an effect without its cause");
+        (cuts, confirmed, wrong) = (cuts + found.0, confirmed + world.confirmed, wrong + found.1);
     }
-    (cuts, wrong)
+    [cuts, confirmed, wrong]
 }
 
 #[test]
 fn no_effect_is_without_its_cause() {
-    let (cuts, _) = runs(false);
-    assert!(cuts > usize::try_from(SEEDS).unwrap(), "{cuts} cuts");
+    let [cuts, confirmed, _] = runs(HOLD_MS_MIN, None);
+    assert!(cuts as u64 > SEEDS && confirmed == 0, "{cuts} cuts, {confirmed} confirmed");
+    let [_, confirmed, _] = runs(LONG_HOLD_MS, None);
+    assert!(confirmed as u64 > SEEDS / 4, "{confirmed} confirmed");
 }
 
 /// The judge is judged.
 #[test]
-fn a_hold_that_ends_early_is_noticed() {
-    let (cuts, wrong) = runs(true);
-    assert!(wrong > 0, "none of {cuts}");
+fn each_broken_rule_is_noticed() {
+    for (hold_ms, flaw) in [
+        (HOLD_MS_MIN, Flaw::ShortHold),
+        (LONG_HOLD_MS, Flaw::BlindConfirmation),
+        (LONG_HOLD_MS, Flaw::NoOwnHold),
+    ] {
+        let [cuts, _, wrong] = runs(hold_ms, Some(flaw));
+        assert!(wrong > 0, "{flaw:?}: none of {cuts}");
+    }
 }
 
 fn ready(now_ms: u64, newest: u64, has_written: bool) -> Ready {
@@ -455,24 +499,24 @@ fn a_cut_is_drawn_once_a_second_if_anything_was_written() {
     let (mut drawer, at) = (CutCoordinator::default(), |ms| Tick(0).plus_ms(ms));
     let own = Some(ready(5_000, 0, false));
     let quiet = Heard::Ready(vec![ready(5_000, 0, false); 2]);
-    assert_eq!(drawer.step(at(0), Heard::Nothing, own), Act::Ask);
-    assert_eq!(drawer.step(at(1), quiet.clone(), own), Act::Nothing);
+    assert_eq!(drawer.step(at(0), Heard::Nothing, own, HOLD_MS_MIN), Act::Ask);
+    assert_eq!(drawer.step(at(1), quiet.clone(), own, HOLD_MS_MIN), Act::Nothing);
     assert!(drawer.is_idle(at(999)) && !drawer.is_idle(at(1_000)));
-    assert_eq!(drawer.step(at(1_000), Heard::Nothing, own), Act::Ask);
+    assert_eq!(drawer.step(at(1_000), Heard::Nothing, own, HOLD_MS_MIN), Act::Ask);
     // One clock is a little ahead, another one is wrong.
     let others = vec![ready(5_100, 0, true), ready(90_000, 0, false)];
-    assert_eq!(drawer.step(at(1_001), Heard::Ready(others), own), Act::Hold(6_030));
-    assert_eq!(drawer.step(at(1_002), Heard::Nothing, own), Act::Nothing);
-    assert_eq!(drawer.step(at(1_014), Heard::Held, own), Act::Write(6_030));
+    assert_eq!(drawer.step(at(1_001), Heard::Ready(others), own, HOLD_MS_MIN), Act::Hold(6_030));
+    assert_eq!(drawer.step(at(1_002), Heard::Nothing, own, HOLD_MS_MIN), Act::Nothing);
+    assert_eq!(drawer.step(at(1_014), Heard::Held, own, HOLD_MS_MIN), Act::Write(6_030));
 }
 
 #[test]
 fn a_cut_that_was_given_up_is_drawn_again_without_new_writes() {
     let (mut drawer, at) = (CutCoordinator::default(), |ms| Tick(0).plus_ms(ms));
     let own = Some(ready(5_000, 3_000, false));
-    assert_eq!(drawer.step(at(0), Heard::Nothing, own), Act::Ask);
+    assert_eq!(drawer.step(at(0), Heard::Nothing, own, HOLD_MS_MIN), Act::Ask);
     let marked = Heard::Ready(vec![ready(5_000, 4_000, false)]);
-    assert_eq!(drawer.step(at(1), marked, own), Act::Hold(5_030));
+    assert_eq!(drawer.step(at(1), marked, own, HOLD_MS_MIN), Act::Hold(5_030));
 }
 
 #[test]
@@ -480,9 +524,9 @@ fn a_cut_that_takes_too_long_is_given_up() {
     let at = |ms| Tick(0).plus_ms(ms);
     let own = Some(ready(5_000, 7_000, true));
     let hold = |drawer: &mut CutCoordinator| {
-        assert_eq!(drawer.step(at(0), Heard::Nothing, own), Act::Ask);
+        assert_eq!(drawer.step(at(0), Heard::Nothing, own, HOLD_MS_MIN), Act::Ask);
         let others = Heard::Ready(vec![ready(5_000, 8_000, false)]);
-        assert_eq!(drawer.step(at(1), others, own), Act::Hold(8_001), "numbers grow");
+        assert_eq!(drawer.step(at(1), others, own, HOLD_MS_MIN), Act::Hold(8_001), "numbers grow");
     };
     for (ms, heard, own) in [
         (16, Heard::Held, own),
@@ -492,7 +536,25 @@ fn a_cut_that_takes_too_long_is_given_up() {
     ] {
         let mut drawer = CutCoordinator::default();
         hold(&mut drawer);
-        assert_eq!(drawer.step(at(ms), heard, own), Act::Release(8_001));
+        assert_eq!(drawer.step(at(ms), heard, own, HOLD_MS_MIN), Act::Release(8_001));
         assert!(!drawer.is_waiting());
+    }
+}
+
+#[test]
+fn late_answers_need_a_confirmation_and_put_off_the_next_cut() {
+    let (at, own) = (|ms| Tick(0).plus_ms(ms), Some(ready(5_000, 0, true)));
+    // A master of 0.5.0 answers RELEASE as it answers HOLD.
+    for (last, act, overdue_seconds) in
+        [(Heard::Confirmed, Act::Write(5_384), 0), (Heard::Held, Act::Nothing, 2)]
+    {
+        let mut drawer = CutCoordinator::default();
+        let mut step = |ms, heard| drawer.step(at(ms), heard, own, 256);
+        assert_eq!(step(0, Heard::Nothing), Act::Ask);
+        assert_eq!(step(50, Heard::Ready(vec![ready(5_000, 0, true)])), Act::Hold(5_384));
+        assert_eq!(step(100, Heard::Held), Act::Confirm(5_384));
+        assert_eq!(step(150, last), act);
+        assert!(drawer.is_idle(at(1_999)) && !drawer.is_idle(at(2_000)));
+        assert_eq!(drawer.overdue_seconds(at(2_000)), overdue_seconds);
     }
 }

@@ -199,7 +199,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Publish => return publish(cx, peer, &words),
         Verb::Ready => return ready(cx, peer, &words),
         Verb::Hold => hold(cx, peer, &words)?,
-        Verb::Release => release(cx, peer, &words)?,
+        Verb::Release => return release(cx, peer, &words),
         Verb::Listens => listens(cx, peer, &words)?,
         Verb::Moves => moves(cx, &words)?,
         Verb::Lease => lease(cx, &words)?,
@@ -735,11 +735,12 @@ fn hold(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), Err
     cx.node.hold_for_cut(cx.command.keys, word(words, 0, "number")?)
 }
 
-fn release(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn release(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     if !matches!(peer, Peer::Node(_)) {
-        return Err(ONLY_NODES);
+        return Err(ONLY_NODES.into());
     }
     count(words, 1)?;
-    cx.node.release_cut(cx.command.keys, word(words, 0, "number")?);
+    let was_last = cx.node.release_cut(cx.command.keys, word(words, 0, "number")?);
+    cx.command.reply.integer(was_last.into());
     Ok(())
 }

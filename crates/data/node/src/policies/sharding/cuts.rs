@@ -18,6 +18,10 @@ impl Sharding {
         shards.len() > 1 && shards[0].shard == self.owner.shard
     }
 
+    pub(crate) fn shards_count(&self) -> usize {
+        self.routes.shards.len()
+    }
+
     /// All other masters. `None`: a shard has none at present, or a slot is in no shard.
     pub(crate) fn partners(&self) -> Option<Vec<Partner>> {
         let shards = &self.routes.shards;

@@ -2,14 +2,14 @@
 
 use base::NodeId;
 use net::Token;
-use protocol::Verb;
+use protocol::{Verb, cuts};
 use replication::bus::{Answers, Questions};
 use transactions::Pause;
 use wire::resp::reply::ErrorReply;
 use wire::resp::response::Response;
 
 use crate::basics::clock::monotonic_clock;
-use crate::data::cuts::{Act, HOLD_MS, Heard, Ready};
+use crate::data::cuts::{Act, CutCoordinator, Heard, Ready};
 use crate::data::keyspace::Keyspace;
 use crate::policies::sharding::Sharding;
 use crate::server::node::Node;
@@ -23,6 +23,10 @@ const OVERTAKEN: ErrorReply = ErrorReply::new("STALE the log has a newer cut");
 const BUSY_MS: u64 = 250;
 
 impl Node {
+    fn hold_ms(&self) -> u64 {
+        cuts::hold_ms(self.sharding.as_ref().map_or(1, |sharding| sharding.shards_count()))
+    }
+
     /// This master's reply to `POLLUX READY` before a cut. `None`: the master cannot take part.
     pub(crate) fn ready_for_cut(&self, keys: &Keyspace) -> Option<Ready> {
         let is_settled = self.sharding.as_ref().is_some_and(|it| !it.is_handing_over());
@@ -39,7 +43,7 @@ impl Node {
     pub(crate) fn drain_for_cut(&self, keys: &mut Keyspace) -> bool {
         let (table, now) = (&mut keys.transactions.table, monotonic_clock());
         if self.participant.stepped_at.is_some_and(|at| now.ms_since(at) < BUSY_MS) {
-            table.pause(Pause::Transactions, now.plus_ms(HOLD_MS));
+            table.pause(Pause::Transactions, now.plus_ms(self.hold_ms()));
         }
         table.has_parts()
     }
@@ -73,16 +77,18 @@ impl Node {
         if !keys.mark_cut(number) {
             return Err(OVERTAKEN);
         }
-        self.env.holds.cut_until = keys.newest_cut().held_until();
+        self.env.holds.cut_until = keys.newest_cut().held_until(self.hold_ms());
         Ok(())
     }
 
-    /// `POLLUX RELEASE`: the cut is drawn, or given up.
-    pub(crate) fn release_cut(&mut self, keys: &mut Keyspace, number: u64) {
+    /// `POLLUX RELEASE`: writes go on. Returns whether the history of the shard has ended with the mark until now.
+    pub(crate) fn release_cut(&mut self, keys: &mut Keyspace, number: u64) -> bool {
         keys.transactions.table.resume(Pause::Transactions);
         if keys.newest_cut().number == number {
             self.env.holds.cut_until = None;
         }
+        keys.newest_cut().is_last(number, keys.newest_op())
+            && self.replication.as_ref().is_some_and(|role| role.has_lease(monotonic_clock()))
     }
 
     /// Advances the current cut, if this node is the master of the first shard. Called in every turn.
@@ -90,6 +96,7 @@ impl Node {
         let is_first = self.sharding.as_ref().is_some_and(|sharding| sharding.is_first());
         let is_master = self.replication.as_ref().is_some_and(|role| role.is_master());
         if !is_first || !is_master {
+            self.cuts = CutCoordinator::default();
             return;
         }
         let answers = if self.cuts.is_waiting() { self.take_answers() } else { None };
@@ -105,9 +112,14 @@ impl Node {
         if self.cuts.is_idle(now) {
             return;
         }
-        let would_divide = heard == Heard::Held && keys.transactions.table.has_uncommitted();
+        let would_divide = matches!(heard, Heard::Held | Heard::Confirmed)
+            && keys.transactions.table.has_uncommitted();
+        // The coordinator's own hold is no obstacle to its mark.
+        let was_confirming = self.cuts.is_confirming();
+        let own_hold = self.env.holds.cut_until.take_if(|_| was_confirming);
         let own = self.ready_for_cut(keys).filter(|_| !would_divide);
-        match self.cuts.step(now, heard, own) {
+        match self.cuts.step(now, heard, own, self.hold_ms()) {
+            Act::Nothing if self.cuts.is_confirming() => self.env.holds.cut_until = own_hold,
             Act::Nothing => {}
             Act::Ask => {
                 self.drain_for_cut(keys);
@@ -120,6 +132,12 @@ impl Node {
             Act::Write(number) => {
                 keys.mark_cut(number);
                 keys.transactions.table.resume(Pause::Transactions);
+                if !was_confirming {
+                    release(self, number);
+                }
+            }
+            Act::Confirm(number) => {
+                self.env.holds.cut_until = Some(now.plus_ms(self.hold_ms()));
                 release(self, number);
             }
             Act::Release(number) => {
@@ -145,7 +163,6 @@ fn ask(node: &mut Node, words: impl Fn(Vec<u8>) -> Vec<Vec<u8>>) {
 
 fn release(node: &mut Node, number: u64) {
     let number = number.to_string().into_bytes();
-    // The replies to RELEASE are not awaited.
     ask(node, |_| vec![Verb::Release.name().into(), number.clone()]);
 }
 
@@ -158,6 +175,9 @@ fn hear(answers: Option<Answers>) -> Heard {
     };
     if answers.iter().all(|answer| matches!(answer, Response::Simple(_))) {
         return Heard::Held;
+    }
+    if answers.iter().all(|answer| *answer == Response::Integer(1)) {
+        return Heard::Confirmed;
     }
     answers.iter().map(ready).collect::<Option<Vec<Ready>>>().map_or(Heard::Missing, Heard::Ready)
 }

@@ -8,6 +8,7 @@ mod direct;
 mod failures;
 mod key_groups;
 mod keyspace;
+mod many_shards;
 mod messages;
 mod moves;
 mod one_server;
