@@ -94,6 +94,14 @@ pub(crate) fn align_right(table: &mut Table, columns: &[usize]) {
     }
 }
 
+/// Texts of the same [`kind`] are shown this often. Further texts of that kind are only counted.
+pub(crate) const ALIKE_COUNT_MAX: usize = 5;
+
+/// The text without its numbers. So the same problem of many shards or nodes has one kind.
+pub(crate) fn kind(text: &str) -> String {
+    text.chars().filter(|c| !c.is_ascii_digit()).collect()
+}
+
 /// The text of a table cell that may have no value.
 pub(crate) fn or_dash(text: Option<String>) -> String {
     text.unwrap_or_else(|| "-".to_owned())

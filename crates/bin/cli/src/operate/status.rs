@@ -1,17 +1,19 @@
 //! `pollux status`: what is wrong, then each instance with its nodes.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail};
 use api::progress::state_text;
 use api::{
-    Capabilities, CapabilityStatus, Edition, HealthWord, InstanceStatus, NodeStatus, Restoring,
-    ShardStatus, Status,
+    Capabilities, CapabilityStatus, Edition, HealthWord, HostStatus, InstanceStatus, NodeStatus,
+    Restoring, ShardStatus, Status,
 };
 use planner::status::health::{Finding, findings, keep_instances};
 
 use super::connection::{DIAGNOSIS_WAIT, await_first_instance, connect};
 use super::{alarm, backup, health, set, sharded};
 use crate::args;
-use crate::out::{align_right, or_dash, say, say_json, table, trimmed};
+use crate::out::{ALIKE_COUNT_MAX, align_right, kind, or_dash, say, say_json, table, trimmed};
 
 pub(crate) async fn status(args: &args::Status) -> Result<()> {
     let client = connect(&args.at.dir)?.patient(DIAGNOSIS_WAIT);
@@ -43,26 +45,36 @@ fn status_text(status: &Status) -> String {
     for instance in &status.instances {
         text.push(instance_text(instance));
     }
-    let hosts: Vec<String> = status
-        .hosts
-        .iter()
-        .map(|host| match (host.silent_ms, host.agent_pid) {
-            (Some(ms), Some(pid)) if ms < 2_000 => {
-                let version = Some(&host.version).filter(|version| !version.is_empty());
-                let version = version.map_or(String::new(), |version| format!("{version}, "));
-                format!("{} ({version}agent pid {pid})", host.name)
-            }
-            (Some(ms), _) => format!("{} (silent for {} s)", host.name, ms / 1000),
-            (None, _) => format!("{} (not heard of)", host.name),
-        })
-        .collect();
-    text.push(format!("hosts: {}", hosts.join(", ")));
+    text.push(hosts_text(&status.hosts));
     let upgrade = status.upgrade.as_ref().map(|summary| format!("upgrade: {summary}"));
     text.extend(upgrade.or_else(|| upgrade_text(&status.capabilities)));
     if !status.sentinels.is_empty() {
         text.push(format!("sentinels: {}", status.sentinels.join(", ")));
     }
     text.join("\n")
+}
+
+fn hosts_text(hosts: &[HostStatus]) -> String {
+    const NAMED_COUNT_MAX: usize = 20;
+    let agent =
+        |host: &HostStatus| host.agent_pid.filter(|_| host.silent_ms.is_some_and(|ms| ms < 2_000));
+    if hosts.len() > NAMED_COUNT_MAX {
+        let silent = hosts.iter().filter(|host| agent(host).is_none()).count();
+        return format!(
+            "hosts: {}, and {silent} of these are silent; see `pollux host list`",
+            hosts.len()
+        );
+    }
+    let described = hosts.iter().map(|host| match (agent(host), host.silent_ms) {
+        (Some(pid), _) => {
+            let version = Some(&host.version).filter(|version| !version.is_empty());
+            let version = version.map_or(String::new(), |version| format!("{version}, "));
+            format!("{} ({version}agent pid {pid})", host.name)
+        }
+        (None, Some(ms)) => format!("{} (silent for {} s)", host.name, ms / 1000),
+        (None, None) => format!("{} (not heard of)", host.name),
+    });
+    format!("hosts: {}", Vec::from_iter(described).join(", "))
 }
 
 /// During an upgrade: the processes of an older version, and the features that wait for these processes.
@@ -87,7 +99,16 @@ fn findings_text(status: &Status) -> Vec<String> {
         HealthWord::Down => format!("PROBLEM: {finding}"),
         HealthWord::Look | HealthWord::Well => format!("warning: {finding}"),
     };
-    let mut lines: Vec<String> = findings(status).iter().map(line).collect();
+    let (mut lines, mut kinds, all) = (Vec::new(), BTreeMap::<_, usize>::new(), findings(status));
+    for finding in &all {
+        let count = kinds.entry((finding.state, kind(&finding.text))).or_default();
+        *count += 1;
+        lines.extend((*count <= ALIKE_COUNT_MAX).then(|| line(finding)));
+    }
+    let left_out = all.len() - lines.len();
+    lines.extend((left_out > 0).then(|| {
+        format!("and {left_out} more of the same kinds; `pollux health --json` lists all")
+    }));
     lines.extend(alarm::summary(&status.alarms));
     if !lines.is_empty() {
         lines.push(String::new());
@@ -243,6 +264,18 @@ mod tests {
             "node-1: why",
             "alarms: memory-full (silenced); see `pollux alarm list`",
             "local (agent pid 4)",
+        ] {
+            assert!(text.contains(part), "{part} is missing in\n{text}");
+        }
+
+        let mut fleet = status;
+        fleet.warnings = Vec::from_iter((1..=30).map(|number| format!("host-{number} is late")));
+        fleet.hosts = vec![fleet.hosts[0].clone(); 30];
+        fleet.hosts[0].silent_ms = None;
+        let text = status_text(&fleet);
+        for part in [
+            "host-5 is late\nand 25 more of the same kinds",
+            "hosts: 30, and 1 of these are silent",
         ] {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }

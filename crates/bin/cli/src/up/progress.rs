@@ -8,7 +8,7 @@ use api::{Edition, InstanceStatus, NodeStatus, ProxyWord, StateWord, Status};
 use base::NodeId;
 
 use crate::layout::{self, INSTANCE};
-use crate::out::say;
+use crate::out::{ALIKE_COUNT_MAX, kind, say};
 use crate::{address, unit};
 
 /// Of more nodes and proxies than these a person is told how many are in their place, not what each of them does.
@@ -31,6 +31,8 @@ pub(crate) enum Ready {
 pub(crate) struct Progress {
     said: BTreeMap<String, String>,
     problems: BTreeMap<String, Problem>,
+    /// How many problems of each kind have lasted.
+    kinds: BTreeMap<String, usize>,
 }
 
 /// What keeps a node or a shard from its work.
@@ -92,13 +94,19 @@ impl Progress {
             return;
         };
         let problem = self.problems.entry(whose.to_owned()).or_default();
-        let kind: String = text.chars().filter(|c| !c.is_ascii_digit()).collect();
+        let kind = kind(text);
         if problem.kind != kind {
             *problem = Problem { kind, seen: 0 };
         }
         problem.seen += 1;
         if problem.seen == PROBLEM_SEEN_MIN {
-            say(format_args!("  {whose}: {text}"));
+            let count = self.kinds.entry(problem.kind.clone()).or_default();
+            *count += 1;
+            if *count <= ALIKE_COUNT_MAX {
+                say(format_args!("  {whose}: {text}"));
+            } else if *count == ALIKE_COUNT_MAX + 1 {
+                say("  others have the same problem; see `pollux status`");
+            }
         }
     }
 }
