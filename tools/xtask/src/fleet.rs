@@ -27,7 +27,7 @@ const STATUS_REQUESTS: usize = 200;
 /// Each host has ten nodes that take writes. The links are plain, and the instances have no backups.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(6..=1023))]
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u16).range(6..=1023))]
     hosts: u16,
     /// How long the CPU time is measured
     #[arg(long, default_value_t = 20)]

@@ -25,24 +25,18 @@ use crate::{access, backups, drills, migration, resharding, upgrades};
 const NAMES_COUNT_MAX: usize = 64;
 
 /// The answer to a report, without the fields that only the config server knows: its secret, its peers and the leases.
-/// `nodes`: the result of [`known_to`] for this state.
+/// The config server also adds the orders for nodes, which are [`known_to`], [`follow_reports`] and [`removals`].
 pub fn answer(
     desired: &State,
     observed: &mut Observed,
-    (report, nodes): (&HostReport, &[NodeOrder]),
+    report: &HostReport,
     servers: &ServerSockets,
     now: Tick,
 ) -> HostOrders {
     let host = &report.host;
     let maps = observed.slot_maps.for_agent(desired, host, &report.held_routes);
     let access = access::for_agent(desired, host, &report.held_access);
-    let nodes = nodes.iter().cloned().map(|order| {
-        let order = backups::with_wait(observed, backups::with_cut(desired, observed, order), now);
-        let order = backups::with_protection(desired, observed, order);
-        kept_log::with_confirmation(desired, observed, order, now)
-    });
     HostOrders {
-        nodes: nodes.chain(removals(desired, report)).collect(),
         proxies: proxy_orders(desired, host),
         address: desired.hosts.get(host).and_then(|host| host.place.address),
         routed: routed::addresses(desired, host),
@@ -63,6 +57,20 @@ pub fn answer(
         archived: backups::needs(desired, observed, host),
         ..HostOrders::new(report.cluster, desired.revision)
     }
+}
+
+/// Sets the parts of these orders that follow from the reports. Returns whether any part has changed.
+pub fn follow_reports(
+    desired: &State,
+    observed: &Observed,
+    nodes: &mut [NodeOrder],
+    now: Tick,
+) -> bool {
+    nodes.iter_mut().fold(false, |has_changed, order| {
+        has_changed
+            | backups::follow_reports(desired, observed, order, now)
+            | kept_log::confirm(desired, observed, order, now)
+    })
 }
 
 /// The [`orders`] for the reporting host, as far as its agent knows their parameters.
@@ -175,9 +183,8 @@ fn endpoint_and_readers(
         return (endpoint.to_string(), host.and_then(|host| host.place.address));
     }
     // Beside the endpoint: who reaches the one reaches the other.
-    let endpoint = desired.endpoint_on(instance, &node.host);
-    let address = endpoint.parse().ok().map(|endpoint: SocketAddr| endpoint.ip());
-    (endpoint, address)
+    let address = desired.address_on(instance, &node.host);
+    (desired.endpoint_on(instance, &node.host), address.map(|address| address.ip()))
 }
 
 /// Where clients reach the master, or a proxy. A master that listens on all addresses of its host is reached at that of its node.
@@ -207,7 +214,7 @@ pub fn proxy_orders(desired: &State, host: &str) -> Vec<ProxyOrder> {
         Some(ProxyOrder {
             proxy: proxy.id,
             instance: instance.name.clone(),
-            listen: desired.endpoint_on(instance, host).parse().ok()?,
+            listen: desired.address_on(instance, host)?,
             params,
             users: instance.settings.users.clone(),
             settings: instance.settings.version,

@@ -1,6 +1,6 @@
 //! The hosts are rebalanced, and the instance is scaled by its autoscaling.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail};
 use testkit::cluster::list;
 use testkit::machines::NAMES;
 
@@ -32,10 +32,15 @@ pub(super) fn autoscale(operator: &mut Operator<'_>) -> Result<()> {
             let status = operator.look()?;
             let has_arrived =
                 list(&status["shards"]).len() == expected && status["scaling"].is_null();
-            // A wrong clock, a full disk or the storm's transactions are good reasons against a step.
+            // The product may refuse a step because of a wrong clock, a full disk or the storm's transactions.
             let obstacle = status["autoscaling"]["obstacle"].as_str();
-            obstacle.inspect(|why| operator.storm.log(format_args!("{why}")));
-            ensure!(has_arrived || obstacle.is_some(), "{INSTANCE} has not got {expected} shards");
+            match obstacle {
+                _ if has_arrived => {
+                    operator.storm.log(format_args!("autoscaled to {expected} shards"))
+                }
+                Some(why) => operator.storm.log(format_args!("not autoscaled: {why}")),
+                None => bail!("{INSTANCE} has not got {expected} shards"),
+            }
             Ok(())
         })?;
         operator.compare()?;

@@ -7,7 +7,7 @@ use api::client::{Client, ClientError};
 use api::{HostReport, NodeOrder, Renewed};
 use tokio::sync::watch;
 
-/// The config server parks a report for up to 400 ms; an answer that has not begun this much later is not coming.
+/// The leader parks a report for up to 500 ms. An answer that has not begun within this time is not coming.
 const SYNC_DEADLINE: Duration = Duration::from_secs(2);
 
 type Versioned = Option<(u64, Arc<[NodeOrder]>)>;
@@ -17,7 +17,7 @@ type Versioned = Option<(u64, Arc<[NodeOrder]>)>;
 pub(crate) struct HeldOrders(watch::Sender<Versioned>);
 
 impl HeldOrders {
-    /// Each exchange keeps the orders that its report names, so answers may overtake each other.
+    /// Sends the report with the version of the held orders. The future keeps these orders, because a later answer may replace them first.
     pub(crate) fn send(
         &self,
         client: Arc<Client>,

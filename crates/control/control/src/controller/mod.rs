@@ -13,8 +13,8 @@
 //!   election, and forgets everything when it no longer leads.
 //! - The memory's lock is never held across an await; what may have changed meanwhile is caught by the epoch in
 //!   each command.
-//! - A lease is noted in the memory before the answer that carries it leaves, and only while a majority
-//!   certainly follows this leader.
+//! - A lease is noted in the memory before the answer that carries it leaves, and only if a majority has
+//!   certainly followed this leader since the report arrived.
 
 mod news;
 mod pace;
@@ -88,6 +88,8 @@ struct Leading {
     active_at: Tick,
     /// The end of the last sweep.
     swept_at: Tick,
+    /// A majority has followed this leader at this instant or later.
+    confirmed_at: Tick,
     /// The shards that wait for an urgent step.
     urgent: BTreeSet<ShardId>,
     /// The newest copy of `observed`. Its readers free it, outside of the lock.
@@ -249,6 +251,7 @@ impl Controller {
                 looked,
                 active_at: looked,
                 swept_at: looked,
+                confirmed_at: looked,
                 urgent: BTreeSet::new(),
                 view: Weak::new(),
             });
@@ -430,9 +433,22 @@ impl Controller {
         self.consensus.certainly_leads().await.then_some(revision)
     }
 
+    /// Whether this server has certainly led since the newest report of `host` arrived. A later leader then waits for the end of
+    /// the leases that answer this report. One check serves all reports that are parked meanwhile.
+    async fn has_led_since_report(&self, host: &str) -> bool {
+        let look = self.as_leader(|_, leading, now| {
+            let seen = leading.observed.hosts.get(host);
+            (seen.is_some_and(|seen| seen.at < leading.confirmed_at), now)
+        });
+        let Ok((is_confirmed, asked_at)) = look else { return false };
+        is_confirmed
+            || self.consensus.certainly_leads().await
+                && self.as_leader(|_, leading, _| leading.confirmed_at = asked_at).is_ok()
+    }
+
     /// Leases for the nodes of `host`.
     pub(crate) async fn grant_leases(&self, host: &str) -> Vec<LeaseGrant> {
-        if self.given_up.get().is_some() || !self.consensus.certainly_leads().await {
+        if self.given_up.get().is_some() || !self.has_led_since_report(host).await {
             return Vec::new();
         }
         let granted = self.with(|state, observed, now| {

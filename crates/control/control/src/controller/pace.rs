@@ -27,10 +27,15 @@ impl Pace {
         self.0 <= SMALL_COUNT_MAX
     }
 
-    /// How long a report waits for new orders. With the longest time, a master always has half of its lease left,
-    /// and an agent gets its answer before it turns to another config server.
+    /// How long a report waits for new orders. The limit of 500 ms leaves a master half of its lease,
+    /// and ends before an agent turns to another config server.
     pub(crate) fn park(self) -> Duration {
         Duration::from_millis((self.0 / 5).clamp(100, 500))
+    }
+
+    /// The same while a shard of the host needs a new master. After the loss of a zone, most hosts of a fleet have such a shard.
+    pub(crate) fn park_in_failover(self) -> Duration {
+        Duration::from_millis((self.0 / 10).clamp(10, 400))
     }
 
     /// The least time between two sweeps, and between two looks of an operation at the whole cluster, ms.
@@ -45,7 +50,7 @@ impl Pace {
 
     /// The time between two evaluations of the alarm rules.
     pub(crate) fn alarm_seconds(self) -> u64 {
-        (1 + self.0 / 4_000).min(3)
+        (1 + self.0 / 1_500).min(3)
     }
 
     /// The time between two exchanges of the confirmed positions.

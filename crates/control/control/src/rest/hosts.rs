@@ -20,7 +20,7 @@ use planner::hosts::model::Speaker;
 use planner::operations::model::{Operation, Phase};
 use planner::orders::{answer, trust_order};
 use planner::placement::capacity;
-use planner::state::{Command, State as DesiredState};
+use planner::state::{Command, Node, State as DesiredState};
 use planner::status;
 use planner::users::model::PeopleChange;
 use serde::Deserialize;
@@ -35,11 +35,11 @@ use crate::consensus::ProposeError;
 use crate::controller::Pace;
 use crate::operations::{rebalance, runner};
 
-/// How long a report is parked while a switchover waits for a node of this host, or the choice of a master waits for its next answer.
-const PARK_HURRIED: Duration = Duration::from_millis(10);
+/// How long a report is parked while a switchover waits for a node of this host.
+const PARK_SWITCHOVER: Duration = Duration::from_millis(10);
 /// The same for the renewal of an idle host. A master then always has more than half of its lease left.
 const PARK_IDLE: Duration = Duration::from_millis(400);
-/// Such a choice is hurried for this long at most.
+/// For how long the choice of a new master is hurried, ms.
 const HURRY_MS: u64 = 1000;
 /// How long a host may take to list its backups. Clients wait 4 s for the answer to a drain, and 10 s for that to a removal.
 const DRAIN_LISTING: Duration = Duration::from_secs(2);
@@ -66,28 +66,35 @@ pub(super) async fn sync(
     resume_if_older(&app, &report).await?;
     report.agent.capabilities =
         report.agent.capabilities - controller.consensus.state().upgrades.held_back();
-    controller.accept(&report)?;
+    let arrival = controller.accept(&report)?;
     if let Some(machine) = machine {
         note_machine(&app, &host, machine).await?;
     }
     controller.step_after_report(&host).await;
-    let is_hurried = controller.with(|state, observed, now| {
-        state.nodes_of(&host).any(|node| {
+    let pause = controller.with(|state, observed, now| {
+        let (pace, nodes) = (Pace::of(state), || state.nodes_of(&host));
+        let is_awaited = |node: &Node| {
+            state.shards.get(&node.shard).and_then(|it| it.awaited_successor()) == Some(node.id)
+        };
+        let lacks_master = |node: &Node| {
             let since = observed.shards.get(&node.shard).and_then(|shard| shard.masterless_since);
-            let awaited = state.shards.get(&node.shard).and_then(|it| it.awaited_successor());
-            since.is_some_and(|since| now.ms_since(since) < HURRY_MS) || awaited == Some(node.id)
-        })
+            since.is_some_and(|since| now.ms_since(since) < HURRY_MS)
+        };
+        if nodes().any(is_awaited) {
+            PARK_SWITCHOVER
+        } else if nodes().any(lacks_master) {
+            pace.park_in_failover()
+        } else {
+            // The time of the step counts: a report that is older than half a lease gets no lease.
+            pace.park().saturating_sub(now.since(arrival))
+        }
     })?;
-    let pause = if is_hurried { PARK_HURRIED } else { controller.pace().park() };
     controller.park(&host, report.revision, pause).await;
     let leases = controller.grant_leases(&host).await;
-    let mut orders = orders_for(&app, &report)?;
-    let is_held = report.held_nodes.is_some() && report.held_nodes == orders.nodes_version;
+    let orders = orders_for(&app, &report, report.held_nodes)?;
     if orders.may_renew {
-        app.idle_hosts.lock().await.insert(host, (report, orders.clone()));
-    }
-    if is_held {
-        orders.nodes.clear();
+        let held = HostOrders { nodes: Vec::new(), ..orders.clone() };
+        app.idle_hosts.lock().await.insert(host, (report, held));
     }
     Ok(Json(HostOrders { leases, ..orders }))
 }
@@ -114,33 +121,37 @@ pub(super) async fn renew(
         () = controller.active(), if is_ended_early => {}
     }
     let leases = controller.grant_leases(&host).await;
-    let orders = orders_for(&app, &report)?;
-    if orders != held {
+    if orders_for(&app, &report, held.nodes_version)? != held {
+        let orders = orders_for(&app, &report, None)?;
         return Ok(Json(Renewed::Orders(Box::new(HostOrders {
             leases,
             may_renew: false,
             ..orders
         }))));
     }
-    app.idle_hosts.lock().await.insert(host, (report, orders));
+    app.idle_hosts.lock().await.insert(host, (report, held));
     Ok(Json(Renewed::Leases(leases)))
 }
 
-/// The answer to a report, without leases.
-fn orders_for(app: &App, report: &HostReport) -> Result<HostOrders, ApiError> {
+/// The answer to a report, without leases. `held`: the version of the orders for nodes that the answer may leave out.
+fn orders_for(app: &App, report: &HostReport, held: Option<u64>) -> Result<HostOrders, ApiError> {
     let controller = &app.controller;
     let (sockets, config_servers) =
         (super::drills::server_sockets(app), controller.servers_to_ask());
     // Orders are made by the leader only, so that an agent never hears of a state that was left behind.
-    let orders = controller.with(|state, observed, now| HostOrders {
-        secret: app.secret.to_string(),
-        config_servers,
-        trust: app.signer.as_ref().and_then(|_| trust_order(state)),
-        metrics_seconds: Pace::of(state).metrics_seconds(),
-        may_renew: report.is_idle && controller.is_idle(),
-        ..answer(state, observed, (report, &app.sent_orders.stated(state, report)), &sockets, now)
-    })?;
-    Ok(HostOrders { nodes_version: app.sent_orders.version(&report.host, &orders.nodes), ..orders })
+    controller.with(|state, observed, now| {
+        let (version, nodes) = app.sent_orders.nodes((state, observed), report, held, now);
+        HostOrders {
+            secret: app.secret.to_string(),
+            nodes,
+            nodes_version: Some(version),
+            config_servers,
+            trust: app.signer.as_ref().and_then(|_| trust_order(state)),
+            metrics_seconds: Pace::of(state).metrics_seconds(),
+            may_renew: report.is_idle && controller.is_idle(),
+            ..answer(state, observed, report, &sockets, now)
+        }
+    })
 }
 
 /// Keeps the report for the preview of a takeover, whether this server leads or not.

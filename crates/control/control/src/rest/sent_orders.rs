@@ -1,10 +1,12 @@
 //! The orders for nodes that each host got last. They change rarely, and would be most of the work for each report.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use api::{Capabilities, HostReport, NodeOrder};
-use planner::orders::known_to;
+use base::Tick;
+use planner::observed::Observed;
+use planner::orders::{follow_reports, known_to, removals};
 use planner::state::State;
 
 use crate::changes::facts::hash_seed;
@@ -15,38 +17,41 @@ pub(super) struct SentOrders(Mutex<BTreeMap<String, Sent>>);
 
 #[derive(Debug, Default)]
 struct Sent {
-    /// The revision and the capabilities of the agent that `stated` was made for.
+    /// The revision and the capabilities of the agent that `nodes` was made for.
     made_for: Option<(u64, Capabilities)>,
-    /// The orders as far as they follow from the state.
-    stated: Arc<[NodeOrder]>,
-    /// The last complete orders with their version. A version is random, so that two leaders never use the same.
-    last: Option<(u64, Vec<NodeOrder>)>,
+    nodes: Vec<NodeOrder>,
+    removals: Vec<NodeOrder>,
+    /// Names both lists. A version is random, so that two leaders never use the same.
+    version: Option<u64>,
 }
 
 impl SentOrders {
-    fn hosts(&self) -> MutexGuard<'_, BTreeMap<String, Sent>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The result of [`known_to`], which is calculated once for each revision.
-    pub(super) fn stated(&self, state: &State, report: &HostReport) -> Arc<[NodeOrder]> {
-        let (mut hosts, wanted) = (self.hosts(), Some((state.revision, report.agent.capabilities)));
+    /// The version of the orders for the nodes of the reporting host, and these orders. The list is empty if the agent holds that version.
+    pub(super) fn nodes(
+        &self,
+        (state, observed): (&State, &Observed),
+        report: &HostReport,
+        held: Option<u64>,
+        now: Tick,
+    ) -> (u64, Vec<NodeOrder>) {
+        let mut hosts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !hosts.contains_key(&report.host) {
             hosts.retain(|host, _| state.hosts.contains_key(host));
         }
         let sent = hosts.entry(report.host.clone()).or_default();
-        if sent.made_for != wanted {
-            (sent.made_for, sent.stated) = (wanted, known_to(state, report).into());
-        }
-        Arc::clone(&sent.stated)
-    }
-
-    /// The version of these orders: the same as before if the host got the same orders before.
-    pub(super) fn version(&self, host: &str, nodes: &[NodeOrder]) -> Option<u64> {
-        let mut hosts = self.hosts();
-        let last = &mut hosts.get_mut(host)?.last;
-        last.take_if(|(_, sent)| sent != nodes);
+        let wanted = Some((state.revision, report.agent.capabilities));
+        let has_changed = if std::mem::replace(&mut sent.made_for, wanted) == wanted {
+            follow_reports(state, observed, &mut sent.nodes, now)
+        } else {
+            let mut nodes = known_to(state, report);
+            follow_reports(state, observed, &mut nodes, now);
+            std::mem::replace(&mut sent.nodes, nodes) != sent.nodes
+        };
+        let former_removals = std::mem::replace(&mut sent.removals, removals(state, report));
+        sent.version.take_if(|_| has_changed || former_removals != sent.removals);
         // JSON numbers of other tools have 53 bits.
-        Some(last.get_or_insert_with(|| (hash_seed() >> 11, nodes.to_vec())).0)
+        let version = *sent.version.get_or_insert_with(|| hash_seed() >> 11);
+        let all = || [&sent.nodes[..], &sent.removals].concat();
+        (version, if held == Some(version) { Vec::new() } else { all() })
     }
 }

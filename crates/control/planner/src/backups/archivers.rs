@@ -6,10 +6,13 @@
 //! | a directory on each host | the same among the nodes of each host; where none is in sync, any |
 
 use std::collections::BTreeMap;
+use std::mem::replace;
 
 use api::{ArchiveOrder, BackupCut, BackupOrder, LogNeed, NodeOrder, is_shared};
 use base::{NodeId, ShardId, Tick};
 
+use super::cut::end_of_ordered;
+use super::newer_archive::is_protected;
 use super::secrets::without_secrets;
 use crate::backups::model::Backups;
 use crate::observed::Observed;
@@ -39,12 +42,22 @@ pub(crate) fn order(
     Some(ArchiveOrder { policy, instance, backup, is_awaited: false, protected_in: None })
 }
 
-/// Adds to the order of a node whether a command waits for its archive.
-pub fn with_wait(observed: &Observed, mut order: NodeOrder, now: Tick) -> NodeOrder {
-    if let Some(archive) = &mut order.archive {
-        archive.is_awaited = observed.backups.is_awaited(&archive.instance.name, now);
-    }
-    order
+/// Sets the parts of a node's archive order that follow from the reports. Returns whether any part has changed.
+pub(crate) fn follow_reports(
+    desired: &State,
+    observed: &Observed,
+    order: &mut NodeOrder,
+    now: Tick,
+) -> bool {
+    let Some(archive) = &mut order.archive else { return false };
+    let cut = end_of_ordered(desired, observed, (order.shard, archive));
+    let is_awaited = observed.backups.is_awaited(&archive.instance.name, now);
+    let protected_in =
+        is_protected(desired, observed, (order.shard, archive)).then_some(order.epoch);
+    let cuts = archive.backup.as_mut().zip(cut);
+    cuts.is_some_and(|(backup, cut)| replace(&mut backup.cut, cut) != cut)
+        | (replace(&mut archive.is_awaited, is_awaited) != is_awaited)
+        | (replace(&mut archive.protected_in, protected_in) != protected_in)
 }
 
 /// What is said of the backups of the instance, if the shard is archived.

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Backup, BackupCut, CutOffer, NodeOrder};
+use api::{ArchiveOrder, Backup, BackupCut, CutOffer};
 use base::{ShardId, Slot};
 
 use crate::backups::model::BackupChange;
@@ -28,16 +28,16 @@ const HOLD_MS: u64 = 300_000;
 /// only its removal lets the backup end.
 const HOLD_WITHOUT_CUT_MS: u64 = 5_000;
 
-/// Adds to the order of a node where its part of an ordered backup ends.
-pub fn with_cut(desired: &State, observed: &Observed, mut order: NodeOrder) -> NodeOrder {
-    if let Some(archive) = &mut order.archive
-        && let Some(backup) = &mut archive.backup
-        && let Some(instance) = desired.instances.get(&archive.instance.name)
-    {
-        let has_slots = desired.shards.get(&order.shard).is_some_and(|it| !it.slots.is_empty());
-        backup.cut = end_of_part(observed, instance, &backup.id, order.shard, has_slots);
-    }
-    order
+/// Where the part of an ordered backup ends that the archiver of the shard makes. `None`: no backup is ordered.
+pub(super) fn end_of_ordered(
+    desired: &State,
+    observed: &Observed,
+    (shard, archive): (ShardId, &ArchiveOrder),
+) -> Option<BackupCut> {
+    let (backup, instance) =
+        (archive.backup.as_ref()?, desired.instances.get(&archive.instance.name)?);
+    let has_slots = desired.shards.get(&shard).is_some_and(|it| !it.slots.is_empty());
+    Some(end_of_part(observed, instance, &backup.id, shard, has_slots))
 }
 
 fn end_of_part(

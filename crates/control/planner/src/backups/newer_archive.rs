@@ -6,23 +6,23 @@
 //!
 //! After an ordinary failover the histories may differ too, by the last ops of the old master. The newer epoch replaces those ops.
 
-use api::{ArchiveState, Capability, Cause, NodeOrder, is_shared};
+use api::{ArchiveOrder, ArchiveState, Capability, Cause, is_shared};
 use base::ShardId;
 
 use crate::mastership::failover::FOLLOWED;
 use crate::observed::Observed;
 use crate::state::{Command, Instance, State};
 
-/// Adds to the order of a node that its archiver must replace no archived op.
-pub fn with_protection(desired: &State, observed: &Observed, mut order: NodeOrder) -> NodeOrder {
+/// Whether the archiver of the shard must replace no archived op.
+pub(super) fn is_protected(
+    desired: &State,
+    observed: &Observed,
+    (shard, archive): (ShardId, &ArchiveOrder),
+) -> bool {
     let mut servers = observed.server_capabilities.values().flatten();
-    if let Some(archive) = order.archive.as_mut().filter(|it| is_shared(&it.policy.store))
+    is_shared(&archive.policy.store)
         && servers.all(|known| known.has(Capability::NewerArchive))
-        && began_from_disk(desired, order.shard)
-    {
-        archive.protected_in = Some(order.epoch);
-    }
-    order
+        && began_from_disk(desired, shard)
 }
 
 /// Whether the last failover of the shard chose a node that had not followed the master to its end.

@@ -100,9 +100,7 @@ fn proxies(
     instance: &Instance,
     shards: &[ShardRoute],
 ) -> EndpointOwner {
-    let is_its = |host: &String, at: SocketAddr| {
-        desired.endpoint_on(instance, host).parse::<SocketAddr>() == Ok(at)
-    };
+    let is_its = |host: &String, at: SocketAddr| desired.address_on(instance, host) == Some(at);
     let running = observed.recall.proxies.iter().filter(|(_, (host, at))| is_its(host, *at));
     let nodes = shards.iter().flat_map(|route| route.master.iter().chain(&route.replicas));
     EndpointOwner::Proxies {

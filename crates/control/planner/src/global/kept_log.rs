@@ -8,21 +8,20 @@ use base::Tick;
 use crate::observed::Observed;
 use crate::state::{Shard, State};
 
-/// Adds to the order of a node that all regions have the writes of the slots that its shard has given away.
-pub fn with_confirmation(
+/// Notes in the order of a node that all regions have the writes of the slots that its shard has given away.
+/// Returns whether the order has changed.
+pub(crate) fn confirm(
     desired: &State,
     observed: &Observed,
-    mut order: NodeOrder,
+    order: &mut NodeOrder,
     now: Tick,
-) -> NodeOrder {
-    if let Some(global) = &mut order.global
-        && let Some(shard) = desired.shards.get(&order.shard)
-    {
-        let state = observed.live_state(desired, order.node, now);
-        let asked = state.and_then(|it| it.global.as_ref()?.unconfirmed);
-        global.node.confirmed = asked.filter(|it| is_stable(desired, observed, shard, *it, now));
-    }
-    order
+) -> bool {
+    let Some(global) = &mut order.global else { return false };
+    let Some(shard) = desired.shards.get(&order.shard) else { return false };
+    let state = observed.live_state(desired, order.node, now);
+    let asked = state.and_then(|it| it.global.as_ref()?.unconfirmed);
+    let confirmed = asked.filter(|it| is_stable(desired, observed, shard, *it, now));
+    std::mem::replace(&mut global.node.confirmed, confirmed) != confirmed
 }
 
 /// Whether other regions may still need the log of a shard that has no slots.

@@ -10,9 +10,8 @@
 //! received that answer, so the node's lease ends first; the margin covers the difference of two clocks' speeds.
 //!
 //! Leases live in the leader's memory only. A new leader cannot know what its predecessor granted, so it
-//! behaves as if every master had been granted a lease at the moment it was elected. The predecessor cannot grant
-//! later than that: it grants only while a quorum has confirmed it within an election timeout, and the members of
-//! that quorum elect nobody else during it.
+//! behaves as if every master had been granted a lease at the moment it was elected. No lease of the predecessor
+//! counts from a later instant: the predecessor grants a lease only if it has certainly led after the report arrived.
 
 use api::LeaseGrant;
 use base::Tick;
@@ -21,7 +20,7 @@ use crate::observed::Observed;
 use crate::state::{Mastership, Shard, State, SwitchoverPhase};
 
 /// The leases to hand out with the answer to a report of `host` that was accepted at `now`. The caller notes
-/// them in [`Observed::leases`] before it answers, and asks only while it is certain to be the leader.
+/// them in [`Observed::leases`] before it answers, and asks only if it has certainly led since that report.
 pub fn grants(desired: &State, observed: &Observed, host: &str, now: Tick) -> Vec<LeaseGrant> {
     let nodes = desired.nodes_of(host).map(|node| node.id);
     let granted = nodes.filter_map(|id| {

@@ -1,7 +1,7 @@
 //! Whether clients find a master at an address that goes with it (endpoint `vip`). What agents have not told counts as good.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 
 use api::{Capability, Edition, VipStatus};
 use base::{NodeId, Tick};
@@ -134,7 +134,7 @@ pub fn opened(
         let is_heard = observed.host_silent_ms(&proxy.host, now) <= FRESH_MS;
         let seen = observed.proxies.get(&proxy.id).filter(|_| is_heard);
         let Some(state) = seen.and_then(|seen| seen.state.as_ref()) else { continue };
-        let wanted = desired.endpoint_on(known, &proxy.host).parse::<SocketAddr>().ok();
+        let wanted = desired.address_on(known, &proxy.host);
         match &state.error {
             _ if state.listens == wanted => {}
             Some(why) => return Err(why.clone()),

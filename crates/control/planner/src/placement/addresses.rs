@@ -1,7 +1,7 @@
 //! The addresses that an endpoint takes on a host, with and without TLS. Depends on the desired state only.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use api::{HOST_BIND, ROUTED};
 use base::Endpoint;
@@ -72,12 +72,17 @@ fn shared_on(
 
 /// Where the master listens while it is on this host.
 pub(crate) fn place(endpoint: &str, host: &Host) -> Option<SocketAddr> {
+    place_at(endpoint, || host.place.address)
+}
+
+/// The same for a host with this address.
+pub(crate) fn place_at(
+    endpoint: &str,
+    host: impl FnOnce() -> Option<IpAddr>,
+) -> Option<SocketAddr> {
     let port = endpoint.strip_prefix(HOST_BIND).and_then(|rest| rest.strip_prefix(':'));
     match port.and_then(|port| port.parse().ok()) {
-        Some(port) => {
-            let address = host.place.address.unwrap_or(Ipv4Addr::LOCALHOST.into());
-            Some(SocketAddr::new(address, port))
-        }
+        Some(port) => Some(SocketAddr::new(host().unwrap_or(Ipv4Addr::LOCALHOST.into()), port)),
         None => fixed(endpoint).map(|endpoint| endpoint.address),
     }
 }

@@ -227,7 +227,7 @@ pub fn serves(desired: &State, observed: &Observed, instance: &Instance, now: Ti
     let is_at_endpoint = |proxy: &Proxy| {
         let seen = observed.proxies.get(&proxy.id).filter(|seen| seen.serves());
         let listens = seen.and_then(|seen| seen.state.as_ref()?.listens);
-        listens.is_some_and(|at| desired.endpoint_on(instance, &proxy.host).parse() == Ok(at))
+        listens.is_some_and(|at| desired.address_on(instance, &proxy.host) == Some(at))
     };
     let is_reached = || {
         desired.proxies_of(&instance.name).any(is_at_endpoint)

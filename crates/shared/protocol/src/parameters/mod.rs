@@ -11,6 +11,9 @@ mod other_versions;
 mod table;
 mod values;
 
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
 pub use instance::{check_change, check_value, elsewhere};
 pub use kind::{Kind, OutputLimit};
 pub use other_versions::is_of_another_version;
@@ -34,10 +37,14 @@ pub const KEEP_TOGETHER_FOUND: &str = "keep-together-found";
 
 /// The row of a parameter in [`PARAMETERS`], by name or alias, in any case.
 pub fn index_of(name: &[u8]) -> Option<usize> {
-    PARAMETERS.iter().position(|row| {
-        row.name.as_bytes().eq_ignore_ascii_case(name)
-            || row.alias.is_some_and(|alias| alias.as_bytes().eq_ignore_ascii_case(name))
-    })
+    static INDEXES: LazyLock<HashMap<Vec<u8>, usize>> = LazyLock::new(|| {
+        let rows = PARAMETERS.iter().enumerate();
+        let names = rows.flat_map(|(index, row)| {
+            row.alias.into_iter().chain([row.name]).map(move |name| (name, index))
+        });
+        names.map(|(name, index)| (name.to_ascii_lowercase().into_bytes(), index)).collect()
+    });
+    INDEXES.get(name).or_else(|| INDEXES.get(&name.to_ascii_lowercase())).copied()
 }
 
 /// The row of a parameter, by name or alias, in any case.

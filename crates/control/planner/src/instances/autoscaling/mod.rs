@@ -1,7 +1,7 @@
 //! Decides when an instance grows or shrinks by itself. Pure. See `docs/guides/scaling.md`.
 //!
 //! ```text
-//!   each second: Sample --Watch--> Step: the sizes that would do, the best first --checks of the leader--> commands
+//!   a Sample each second --> Watch --> a Step with candidate sizes, best first --> the leader commits the first that passes its checks
 //! ```
 //!
 //! | step | when |

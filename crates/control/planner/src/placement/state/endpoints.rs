@@ -64,16 +64,15 @@ impl Instance {
 impl State {
     /// `ip:port` at which clients find the master of the instance while it is on `host`, or the proxies there.
     pub fn endpoint_on(&self, instance: &Instance, host: &str) -> String {
-        if let Some(endpoint) = instance.fixed().filter(|endpoint| endpoint.is_vip) {
-            return endpoint.address.to_string();
-        }
-        let port =
-            instance.endpoint.strip_prefix(HOST_BIND).and_then(|rest| rest.strip_prefix(':'));
-        let Some(port) = port.and_then(|port| port.parse().ok()) else {
-            return instance.endpoint.clone();
-        };
-        let address = self.hosts.get(host).and_then(|host| host.place.address);
-        SocketAddr::new(address.unwrap_or(Ipv4Addr::LOCALHOST.into()), port).to_string()
+        let is_literal = !instance.endpoint.starts_with(HOST_BIND)
+            && instance.fixed().is_none_or(|it| !it.is_vip);
+        let address = self.address_on(instance, host).filter(|_| !is_literal);
+        address.map_or_else(|| instance.endpoint.clone(), |address| address.to_string())
+    }
+
+    /// The same as an address.
+    pub(crate) fn address_on(&self, instance: &Instance, host: &str) -> Option<SocketAddr> {
+        addresses::place_at(&instance.endpoint, || self.hosts.get(host)?.place.address)
     }
 
     /// The same for the hosts of all nodes of the instance, the master's first; in the cluster edition for those of its proxies, the
@@ -125,7 +124,7 @@ impl State {
 
     /// The endpoint on `host`; where it is at all addresses of the host, or at a routed one, the address by which other hosts know it.
     pub(crate) fn reached_on(&self, instance: &Instance, host: &str) -> Option<SocketAddr> {
-        let mut endpoint: SocketAddr = self.endpoint_on(instance, host).parse().ok()?;
+        let mut endpoint = self.address_on(instance, host)?;
         if endpoint.ip().is_unspecified() || instance.routed().or(instance.proxy_vip()).is_some() {
             let address = self.hosts.get(host).and_then(|host| host.place.address);
             endpoint.set_ip(address.unwrap_or(Ipv4Addr::LOCALHOST.into()));
@@ -136,7 +135,7 @@ impl State {
     /// Where the node listens for clients when it is master: at a port of its own, or at the endpoint of its instance.
     pub fn listens_at(&self, node: &Node) -> Option<SocketAddr> {
         let instance = self.instance_of(node.shard)?;
-        self.own_port(node).or_else(|| self.endpoint_on(instance, &node.host).parse().ok())
+        self.own_port(node).or_else(|| self.address_on(instance, &node.host))
     }
 
     /// Where the node listens for clients whatever its role, if it has a port of its own. Routes name the same address.
@@ -224,7 +223,7 @@ impl State {
     /// Whether two instances would want the same port of a host.
     fn is_same_endpoint(&self, a: &Instance, b: &Instance) -> bool {
         let clash = |host: &String| {
-            let address = |instance| self.endpoint_on(instance, host).parse::<SocketAddr>().ok();
+            let address = |instance| self.address_on(instance, host);
             address(a).zip(address(b)).is_some_and(|(a, b)| is_same_place(a, b))
         };
         a.endpoint == b.endpoint || a.port() == b.port() && self.hosts.keys().any(clash)

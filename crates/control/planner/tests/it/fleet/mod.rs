@@ -70,15 +70,10 @@ fn a_report_and_the_status_of_an_instance_read_as_many_rows_in_a_larger_fleet() 
         // The first answer after a commit renews the slot maps for all hosts.
         observed.slot_maps.for_agent(&state, "h0", &report.held_routes);
         let renewed = planner::state::rows_read();
-        let nodes = planner::orders::known_to(&state, &report);
-        let answer = planner::orders::answer(
-            &state,
-            &mut observed,
-            (&report, &nodes),
-            &Default::default(),
-            now,
-        );
-        assert_eq!(answer.nodes.len(), 4);
+        let mut nodes = planner::orders::known_to(&state, &report);
+        planner::orders::follow_reports(&state, &observed, &mut nodes, now);
+        planner::orders::answer(&state, &mut observed, &report, &Default::default(), now);
+        assert_eq!(nodes.len(), 4);
         let answered = planner::state::rows_read();
         planner::status::instance_status(&state, &observed, &state.instances["i1"], now);
         [decided - first, answered - renewed, planner::state::rows_read() - answered]
@@ -207,4 +202,19 @@ fn a_promotion_whose_event_was_dropped_is_not_completed_for_ever() {
         apply(&mut fleet.state, command).unwrap();
     }
     assert_eq!(fleet.sweep(), []);
+}
+
+#[test]
+fn the_status_says_when_the_shards_draw_no_cuts() {
+    let mut fleet = Fleet::new(4);
+    let (now, instance) = (fleet.now(), fleet.state.instances["i1"].clone());
+    let master = fleet.state.shards[&instance.shards[0]].master().unwrap();
+    for (seconds, is_said) in [(59, false), (130, true)] {
+        let seen = fleet.observed.nodes.get_mut(&master).unwrap();
+        seen.state.as_mut().unwrap().cut_overdue_seconds = Some(seconds);
+        let status =
+            planner::status::instance_status(&fleet.state, &fleet.observed, &instance, now);
+        let warnings = status.recovery.map(|it| it.warnings).unwrap_or_default().join("\n");
+        assert_eq!(warnings.contains("the last 2 min cannot be restored"), is_said, "{warnings}");
+    }
 }

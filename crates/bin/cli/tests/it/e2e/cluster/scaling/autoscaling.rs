@@ -6,7 +6,7 @@ use std::time::Duration;
 use testkit::client::Response;
 use testkit::cluster::running;
 use testkit::site::Site;
-use testkit::wait::eventually;
+use testkit::wait::{eventually, until};
 
 use crate::e2e::{POLLUX, load};
 
@@ -69,4 +69,27 @@ fn journey_an_instance_grows_to_four_shards_and_back_without_an_eviction_or_an_e
     counting();
     let events = site.run_line("events --limit 1000");
     assert!(events.contains("from 2 to 1 shards, because the smaller size"), "{events}");
+}
+
+#[test]
+fn journey_no_second_shard_is_added_that_would_slow_down_transactions() {
+    let site = running(POLLUX, &["--shards", "1"]);
+    let mut client = site.client();
+    let transfers = load::repeat(move |number| {
+        let [from, to] = [number, number + 1].map(|it| format!("INCR account:{}", it % 1000));
+        client.ask_all(&["MULTI", &from, &to, "EXEC"]);
+        (0..4).for_each(|_| drop(client.hear()));
+    });
+    let change = ["instance", "scale", "default", "--shards", "2", "--dry-run"];
+    until("the cost is known", || {
+        let output = site.pollux(&change);
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("round trips")
+    });
+    site.run_line("instance autoscale default --shards 2-4");
+    let instance = site
+        .wait_instance("default", "an obstacle", |it| it["autoscaling"]["obstacle"].is_string());
+    transfers();
+    let obstacle = instance["autoscaling"]["obstacle"].to_string();
+    assert!(obstacle.contains("run `pollux instance scale default --shards 2`"), "{obstacle}");
+    assert_eq!(instance["shards"].as_array().map(Vec::len), Some(1));
 }
