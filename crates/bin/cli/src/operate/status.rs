@@ -60,10 +60,7 @@ fn hosts_text(hosts: &[HostStatus]) -> String {
         |host: &HostStatus| host.agent_pid.filter(|_| host.silent_ms.is_some_and(|ms| ms < 2_000));
     if hosts.len() > NAMED_COUNT_MAX {
         let silent = hosts.iter().filter(|host| agent(host).is_none()).count();
-        return format!(
-            "hosts: {}, and {silent} of these are silent; see `pollux host list`",
-            hosts.len()
-        );
+        return format!("hosts: {} ({silent} silent); see `pollux host list`", hosts.len());
     }
     let described = hosts.iter().map(|host| match (agent(host), host.silent_ms) {
         (Some(pid), _) => {
@@ -273,10 +270,7 @@ mod tests {
         fleet.hosts = vec![fleet.hosts[0].clone(); 30];
         fleet.hosts[0].silent_ms = None;
         let text = status_text(&fleet);
-        for part in [
-            "host-5 is late\nand 25 more of the same kinds",
-            "hosts: 30, and 1 of these are silent",
-        ] {
+        for part in ["host-5 is late\nand 25 more of the same kinds", "hosts: 30 (1 silent)"] {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }
     }

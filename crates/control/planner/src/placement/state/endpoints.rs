@@ -64,6 +64,7 @@ impl Instance {
 impl State {
     /// `ip:port` at which clients find the master of the instance while it is on `host`, or the proxies there.
     pub fn endpoint_on(&self, instance: &Instance, host: &str) -> String {
+        // A plain address keeps the spelling of its user.
         let is_literal = !instance.endpoint.starts_with(HOST_BIND)
             && instance.fixed().is_none_or(|it| !it.is_vip);
         let address = self.address_on(instance, host).filter(|_| !is_literal);

@@ -117,7 +117,9 @@ impl Node {
         // The coordinator's own hold is no obstacle to its mark.
         let was_confirming = self.cuts.is_confirming();
         let own_hold = self.env.holds.cut_until.take_if(|_| was_confirming);
-        let own = self.ready_for_cut(keys).filter(|_| !would_divide);
+        // A late RELEASE of a former coordinator may have ended that hold.
+        let has_held = !was_confirming || own_hold.is_some();
+        let own = self.ready_for_cut(keys).filter(|_| !would_divide && has_held);
         match self.cuts.step(now, heard, own, self.hold_ms()) {
             Act::Nothing if self.cuts.is_confirming() => self.env.holds.cut_until = own_hold,
             Act::Nothing => {}
