@@ -238,9 +238,9 @@ pub(super) const MISTAKES: &[Mistake] = &[
     },
     Mistake {
         check: Check::Cuts,
-        what: "a cut is drawn however late the answers are",
+        what: "a cut is drawn after late answers without a confirmation",
         file: "data/node/src/data/cuts.rs",
-        right: "now.ms_since(since) >= DRAW_MS",
+        right: "now.ms_since(since) >= patience_ms(HOLD_MS_MIN)",
         wrong: "false",
     },
     Mistake {
