@@ -236,6 +236,7 @@ impl Archiver {
             Ok(()) => (self.failures, self.error, self.is_full) = (0, None, false),
             Err(error) => self.note(&error),
         }
+        self.begin_window_after_hole();
     }
 
     /// Whether a command waits for this archive, and the last look has worked. A failure is not tried again early.
@@ -465,8 +466,10 @@ impl Archiver {
         });
         // Between backups alone there are no gaps: nothing should be there.
         let reach = reach.filter(|_| !self.has_no_window());
+        // The time of an image has whole seconds, so it may seem to lie before the end of the previous span.
+        let gap = |to: Point, from: Point| (to, Point { at_ms: from.at_ms.max(to.at_ms), ..from });
         let mut gaps: Vec<(Point, Point)> =
-            spans.windows(2).map(|pair| (told(pair[0].to), told(pair[1].from))).collect();
+            spans.windows(2).map(|pair| gap(told(pair[0].to), told(pair[1].from))).collect();
         // The log after a hole is of no use until a newer image is there.
         if let Some((_, to)) = reach.filter(|(_, to)| to.position != line.end()) {
             let at_ms = self.whole_at.map_or(self.looked_at, |(at, _)| at);

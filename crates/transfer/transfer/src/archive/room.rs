@@ -114,6 +114,14 @@ impl Archiver {
         }
     }
 
+    /// An archive that has given up its newest log, or has stopped for the nodes, goes on at a newer image. The window begins there.
+    pub(super) fn begin_window_after_hole(&mut self) {
+        if self.disk.short.is_some() && self.cut_at().is_some() {
+            let newest = self.listing.catalog.line().spans().last().map(|span| span.from.at_ms);
+            self.cut_at = self.cut_at().max(newest);
+        }
+    }
+
     /// Whether an image is due because the disk is short: only an image lets the log before it go.
     pub(super) fn needs_image_for_room(&self, log_bytes: u64, image_bytes: u64) -> bool {
         self.disk.short.is_some_and(|disk| {

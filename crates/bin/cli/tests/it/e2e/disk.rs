@@ -85,7 +85,12 @@ fn journey_an_archive_gives_way_and_its_window_can_be_restored() {
     };
     let recovery =
         &(0..16).map(|_| round()).find(is_cut).expect("the window gets shorter")["recovery"];
-    assert_eq!(recovery["gaps"], serde_json::json!([]), "{recovery}");
+    assert_eq!(
+        recovery["gaps"],
+        serde_json::json!([]),
+        "{recovery}\n{}",
+        site.everything_printed()
+    );
 
     let (from, copy) =
         (DateTime::of(UnixMs(recovery["from_ms"].as_u64().unwrap())), free_address());
