@@ -336,13 +336,19 @@ impl Roster {
             silent_ms: Some(silent_ms(*id)),
             lag_entries: self.lags().of(*id),
         };
-        ClusterStatus {
+        let mut status = ClusterStatus {
             cluster,
             server: servers.own_id,
             leader: servers.leader,
             term: servers.term,
             members: servers.members.iter().map(member).collect(),
+        };
+        // A change of voters needs two majorities. So a new vote counts where it is missed, and not yet where it would help.
+        if api::majority::losses_left(&status).is_some() {
+            let established = consensus.established_voters();
+            status.members.iter_mut().for_each(|it| it.voter &= established.contains(&it.id));
         }
+        status
     }
 }
 

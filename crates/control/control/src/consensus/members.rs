@@ -224,6 +224,15 @@ impl Consensus {
         }
     }
 
+    /// The voters without those whose vote is still being added. Until that change is committed, the group needs a majority of
+    /// the former voters too, and survives no more losses than before.
+    pub(crate) fn established_voters(&self) -> BTreeSet<ServerId> {
+        let committed = self.raft.metrics().borrow_watched().committed_membership_config.clone();
+        let (voters, former) = (self.voters(), committed.get_joint_config().first());
+        let kept = former.map(|former| former & &voters).filter(|kept| !kept.is_empty());
+        kept.unwrap_or(voters)
+    }
+
     /// The addresses of the servers that count for majorities.
     pub(crate) fn voter_addresses(&self) -> Vec<String> {
         let voters = self.voters();

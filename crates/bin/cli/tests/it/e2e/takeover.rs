@@ -153,7 +153,9 @@ fn zone_b_takes_over_from_a_dead_zone_which_rejoins_when_it_starts_again() {
     // Zone a holds the new state: it leads without b, and knows who took over.
     machines.lose_power(B);
     let invite = || json(&machines, 0, &["host", "invite"]);
-    within(PATIENCE, POLL, "a change without zone b", invite).unwrap();
+    within(PATIENCE, POLL, "a change without zone b", invite).unwrap_or_else(|error| {
+        panic!("{error}: {:?}", machines.pollux_on(0, &["config", "list"]));
+    });
     let audit = machines.pollux_on(0, &["audit", "--json"]).stdout;
     let audit = String::from_utf8_lossy(&audit);
     assert!(audit.contains("POST /v1/takeover"), "{audit}");
