@@ -130,6 +130,8 @@ pub(crate) struct InstanceState {
     /// The parameters that get their defaults again when they leave the spec.
     pub parameters: Vec<String>,
     /// This resource has switched autoscaling on.
+    // Helm does not upgrade definitions, and an older definition refuses a status with this field.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_autoscaling: bool,
 }
 
