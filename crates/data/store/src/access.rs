@@ -9,7 +9,7 @@
 
 use base::UnixMs;
 
-use crate::Rng;
+use crate::{Entry, Rng};
 
 const CLOCK_BITS: u32 = 24;
 /// Count of a new key, so that it is not evicted at once (Redis: LFU_INIT_VAL).
@@ -110,6 +110,125 @@ impl Access {
 
     fn minutes(&self) -> u32 {
         low_bits(self.now.seconds() / 60, 16)
+    }
+}
+
+/// Why a key is looked up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Use {
+    Read,
+    /// A command that writes looks at the key, and may leave the key as it is.
+    Look,
+    Change,
+}
+
+/// The keys that a command has used last. Its look at a key and its effects on that key are one use.
+const RECENT_KEYS: usize = 4;
+
+/// Moves the clocks of the entries that commands use.
+#[derive(Debug)]
+pub(crate) struct Clocks {
+    access: Access,
+    /// The clock of a new entry.
+    fresh: u32,
+    /// Every use sets the clock to `fresh`, as under most policies.
+    is_plain: bool,
+    /// The running command counts as a use.
+    is_counting: bool,
+    /// Hashes of keys, in a ring; and how many the running command has added.
+    recent: [u64; RECENT_KEYS],
+    recent_count: usize,
+    /// The hash and the clock of the key that the running command has removed last.
+    removed: Option<(u64, u32)>,
+    /// For the chances of LFU counters only; no data depends on the generator.
+    rng: Rng,
+}
+
+impl Clocks {
+    pub(crate) fn new(rng: Rng) -> Clocks {
+        let (access, recent) = (Access::default(), [0; RECENT_KEYS]);
+        let fresh = access.fresh();
+        Clocks {
+            access,
+            fresh,
+            is_plain: true,
+            is_counting: true,
+            recent,
+            recent_count: 0,
+            removed: None,
+            rng,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn access(&self) -> &Access {
+        &self.access
+    }
+
+    pub(crate) fn set_access(&mut self, access: Access) {
+        (self.access, self.fresh) = (access, access.fresh());
+        self.is_plain = !access.is_lfu && !access.is_lrm;
+    }
+
+    #[inline]
+    pub(crate) fn begin_command(&mut self, is_counting: bool) {
+        (self.is_counting, self.recent_count, self.removed) = (is_counting, 0, None);
+    }
+
+    #[inline]
+    pub(crate) fn fresh(&self) -> u32 {
+        self.fresh
+    }
+
+    /// Gives its first clock to a key that the running command creates.
+    #[inline]
+    pub(crate) fn start(&mut self, entry: &mut Entry, hash: u64) {
+        entry.set_clock(self.fresh);
+        if self.access.is_lfu {
+            self.start_count(entry, hash);
+        }
+    }
+
+    /// A key that a command replaces keeps its count, as the destination of ZUNIONSTORE does.
+    #[inline(never)]
+    fn start_count(&mut self, entry: &mut Entry, hash: u64) {
+        if let Some((_, clock)) = self.removed.filter(|(removed, _)| *removed == hash) {
+            entry.set_clock(clock);
+            self.touch_by_policy(entry, hash, Use::Change);
+        }
+        self.remember(hash);
+    }
+
+    #[inline]
+    pub(crate) fn note_removal(&mut self, entry: &Entry, hash: u64) {
+        self.removed = Some((hash, entry.clock()));
+    }
+
+    #[inline]
+    pub(crate) fn touch(&mut self, entry: &mut Entry, hash: u64, why: Use) {
+        if !self.is_plain {
+            self.touch_by_policy(entry, hash, why);
+        } else if self.is_counting {
+            entry.set_clock(self.fresh);
+        }
+    }
+
+    #[inline(never)]
+    fn touch_by_policy(&mut self, entry: &mut Entry, hash: u64, why: Use) {
+        let recent = &self.recent[..self.recent_count.min(RECENT_KEYS)];
+        let counts = match self.access.is_lrm {
+            true => why == Use::Change,
+            false => self.is_counting && (why == Use::Read || !recent.contains(&hash)),
+        };
+        if counts {
+            entry.set_clock(self.access.touched(entry.clock(), &mut self.rng));
+            self.remember(hash);
+        }
+    }
+
+    fn remember(&mut self, hash: u64) {
+        self.recent[self.recent_count % RECENT_KEYS] = hash;
+        self.recent_count += 1;
     }
 }
 

@@ -1,14 +1,10 @@
-//! One database: its keys by slot, and an index of those that can expire.
+//! One database: its keys by slot, and the indexes of those that can expire.
 //!
 //! ```text
-//!   Db ── Slots ── Table<Entry> a slot
-//!     |── Volatile ── Table<Id>: slot and hash position of each key with an expiry, 8 bytes in a cell
-//!     `── VolatileHashes ── the same of each hash that has a field with a deadline
+//!   Db ── Slots: the entries
+//!     |── ExpiryIndex: each key with an expiry, by that time
+//!     `── ExpiryIndex: each hash that has a field with a deadline, by its first deadline
 //! ```
-//!
-//! An index is a table of numbers, not of pointers: an entry may move in memory without telling it,
-//! nothing in it can dangle, and a key costs 12-16 bytes there, volatile keys only. From an id to
-//! its entries: all entries at that position of that slot's table (one, as a rule).
 //!
 //! Invariants
 //! - An index holds one id for every entry that it is about, and no other.
@@ -19,15 +15,17 @@ use base::{Grouping, Slot, SlotSet, UnixMs};
 use wire::effect::Expiry;
 
 use crate::Rng;
+use crate::access::Use;
 use crate::apply::ApplyError;
 use crate::defrag::{Cursor, Mover, Tables, Unfinished};
-use crate::dict::{Entry, Fixed, Item, Table, hash_of_number, position_of};
+use crate::dict::Entry;
 use crate::environment::Environment;
+use crate::expire::{Expiring, ExpiryIndex};
 use crate::indexes::Indexes;
 use crate::load::{Batch, Seat};
 use crate::slots::{Place, Slots};
 use crate::snapshot::StrandId;
-use crate::value::{Body, Kind, Value};
+use crate::value::{Body, Kind};
 
 /// How far ahead of an insertion the head of its table, and how far ahead its bucket is asked for (keys). Both take about
 /// 100 ns to come, and an insertion whose cache lines are there takes 20.
@@ -41,28 +39,11 @@ const CELL_BYTES: usize = 12;
 #[derive(Debug, Default)]
 pub struct Db {
     slots: Slots,
-    volatile: Table<Id>,
-    volatile_hashes: Table<Id>,
+    volatile: ExpiryIndex,
+    volatile_hashes: ExpiryIndex,
     pub(crate) indexes: Indexes,
     /// Number of this database when the running snapshot began.
     pub(crate) image: u16,
-}
-
-/// [`Place::id`] of a volatile key.
-#[derive(Debug)]
-struct Id(u64);
-
-impl Item for Id {
-    type Key = u64;
-    type Order = Fixed;
-
-    fn hash(&self) -> u64 {
-        hash_of_number(self.0)
-    }
-
-    fn is(&self, key: &u64) -> bool {
-        self.0 == *key
-    }
 }
 
 /// An entry on its way from key to key.
@@ -78,23 +59,18 @@ impl Departed {
     }
 }
 
-/// Which of the indexes an entry is in.
+/// The times under which the indexes have an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Marks {
-    /// The key has an expiry.
-    key: bool,
-    /// It is a hash that has a field with a deadline.
-    fields: bool,
+    key: Option<UnixMs>,
+    fields: Option<UnixMs>,
 }
 
 impl Marks {
+    #[inline]
     pub(crate) fn of(entry: &Entry) -> Marks {
-        Marks { key: entry.expiry().is_some(), fields: has_deadlines(entry) }
+        Marks { key: entry.expiry(), fields: entry.first_field_deadline() }
     }
-}
-
-fn has_deadlines(entry: &Entry) -> bool {
-    matches!(entry.value(), Value::Hash(hash) if hash.has_deadlines())
 }
 
 /// Reading.
@@ -126,7 +102,7 @@ impl Db {
 
     /// Keys in one slot.
     pub fn slot_len(&self, slot: Slot) -> usize {
-        self.slots.table(slot).map_or(0, Table::len)
+        self.slots.slot_len(slot)
     }
 
     #[inline]
@@ -148,8 +124,7 @@ impl Db {
 
     /// The entries at the place of a key: one, as a rule. For a caller who has kept the place, and not the key.
     pub fn at_place(&self, place: Place) -> impl Iterator<Item = &Entry> {
-        let table = self.slots.table(place.slot);
-        table.into_iter().flat_map(move |table| table.at_position(position_of(place.hash)))
+        self.slots.with_id(place.id())
     }
 
     /// Stage one of a prefetch: the head of the slot's table.
@@ -158,10 +133,10 @@ impl Db {
         self.slots.prefetch(slot);
     }
 
-    /// Asks for the bucket of the index that a key gets into with its first expiry.
+    /// Asks for the bucket of the index that a key probably gets into with its first expiry.
     #[inline]
     pub fn prefetch_volatile(&self, place: Place) {
-        self.volatile.prefetch(hash_of_number(place.id()));
+        self.volatile.prefetch(place.id());
     }
 
     /// Stage two: the bucket.
@@ -186,16 +161,16 @@ impl Db {
         }
     }
 
-    /// Visits the keys of one bucket from `cursor` (0 at first) and returns the cursor to go on with: 0
+    /// Visits some keys from `cursor` (0 at first) and returns the cursor to go on with: 0
     /// at the end, else below 2^62. A key that is there from the first call to the last is visited
     /// exactly once. Any number is a valid cursor.
     pub fn scan(&self, cursor: u64, visit: impl FnMut(&Entry)) -> u64 {
-        self.slots.scan(cursor, visit)
+        self.slots.scan(None, cursor, visit)
     }
 
     /// Visits all entries of one slot.
     pub fn slot_iter(&self, slot: Slot) -> impl Iterator<Item = &Entry> {
-        self.slots.table(slot).into_iter().flat_map(Table::iter)
+        self.slots.slot_iter(slot)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Entry> {
@@ -219,50 +194,40 @@ impl Db {
         count: usize,
         mut visit: impl FnMut(&'d Entry),
     ) {
-        let mut ids = Vec::with_capacity(count);
-        self.volatile.sample(rng, count, |id| ids.push(id.0));
-        for id in ids {
-            self.at_id(id, |entry| entry.expiry().is_some(), &mut visit);
-        }
+        let visit = |id| Expiring::Keys.with_id(&self.slots, id).for_each(&mut visit);
+        self.volatile.sample(rng, count, visit);
     }
 
-    /// Visits the volatile keys of one bucket of their index; cursors as in [`scan`](Self::scan).
-    pub fn scan_volatile<'d>(&'d self, cursor: u64, mut visit: impl FnMut(&'d Entry)) -> u64 {
-        let mut ids = Vec::new();
-        let next = self.volatile.scan(cursor, |id| ids.push(id.0));
-        for id in ids {
-            self.at_id(id, |entry| entry.expiry().is_some(), &mut visit);
-        }
-        next
-    }
-
-    /// As [`scan_volatile`](Self::scan_volatile), the hashes that have a field with a deadline.
-    pub fn scan_volatile_hashes<'d>(
+    /// As [`sample`](Self::sample), among the keys that expire first.
+    pub(crate) fn sample_earliest<'d>(
         &'d self,
-        cursor: u64,
+        rng: &mut Rng,
+        count: usize,
         mut visit: impl FnMut(&'d Entry),
-    ) -> u64 {
-        let mut ids = Vec::new();
-        let next = self.volatile_hashes.scan(cursor, |id| ids.push(id.0));
-        for id in ids {
-            self.at_id(id, has_deadlines, &mut visit);
-        }
-        next
+    ) {
+        let visit = |id| Expiring::Keys.with_id(&self.slots, id).for_each(&mut visit);
+        self.volatile.sample_earliest(rng, count, visit);
     }
 
-    fn at_id<'d>(
-        &'d self,
-        id: u64,
-        is_meant: impl Fn(&Entry) -> bool,
-        visit: &mut impl FnMut(&'d Entry),
-    ) {
-        let slot = u16::try_from(id >> 48).ok().and_then(Slot::new);
-        let table = slot.and_then(|slot| self.slots.table(slot));
-        let table = table.expect("an id in the index stands for an entry");
-        for entry in table.at_position(id & ((1 << 48) - 1)) {
-            if is_meant(entry) {
-                visit(entry);
-            }
+    /// The keys with an expiry, or the hashes that have a field with a deadline.
+    pub fn iter_expiring(&self, which: Expiring) -> impl Iterator<Item = &Entry> {
+        let index = match which {
+            Expiring::Keys => &self.volatile,
+            Expiring::Fields => &self.volatile_hashes,
+        };
+        index.ids().flat_map(move |id| which.with_id(&self.slots, id))
+    }
+
+    /// At least so many keys are due at `now`.
+    pub fn due_len(&self, now: UnixMs) -> usize {
+        self.volatile.due_len(now)
+    }
+
+    /// An index for the search of due entries, which sorts the index further.
+    pub(crate) fn expiry_index(&mut self, which: Expiring) -> (&mut ExpiryIndex, &Slots) {
+        match which {
+            Expiring::Keys => (&mut self.volatile, &self.slots),
+            Expiring::Fields => (&mut self.volatile_hashes, &self.slots),
         }
     }
 
@@ -298,7 +263,7 @@ impl Db {
 
     /// As [`scan`](Self::scan). The next cursor may be one behind which there is nothing in these slots.
     pub fn scan_in(&self, slots: &SlotSet, cursor: u64, visit: impl FnMut(&Entry)) -> u64 {
-        self.slots.scan_in(slots, cursor, visit)
+        self.slots.scan(Some(slots), cursor, visit)
     }
 
     /// As [`scan`](Self::scan), up to where slot `end` begins.
@@ -344,7 +309,7 @@ impl Db {
             return Err(ApplyError::WrongType);
         }
         env.capture.before_change(self.image, place.slot, entry);
-        entry.set_clock(env.access.touched(entry.clock(), &mut env.rng));
+        env.clocks.touch(entry, place.hash, Use::Change);
         Ok(Some(entry))
     }
 
@@ -355,11 +320,10 @@ impl Db {
         env: &mut Environment,
         place: Place,
         key: &[u8],
+        why: Use,
     ) -> Option<&Entry> {
         let entry = self.slots.find_mut(place, key)?;
-        if !env.access.is_lrm {
-            entry.set_clock(env.access.touched(entry.clock(), &mut env.rng));
-        }
+        env.clocks.touch(entry, place.hash, why);
         Some(entry)
     }
 
@@ -396,11 +360,11 @@ impl Db {
         if let Some(old) = self.slots.find_same_mut(place, &entry) {
             env.capture.before_removal(self.image, place.slot, old);
             let old = std::mem::replace(old, entry);
-            self.index(place, Marks::of(&old), after);
+            self.index(env, place, Marks::of(&old), after);
             self.bury(env, old);
         } else {
             self.slots.insert_new(place, entry);
-            self.index(place, Marks::default(), after);
+            self.index(env, place, Marks::default(), after);
         }
     }
 
@@ -443,13 +407,14 @@ impl Db {
             env.capture.before_removal(self.image, place.slot, entry);
         }
         let entry = self.slots.remove(place, key)?;
-        self.index(place, Marks::of(&entry), Marks::default());
+        self.index(env, place, Marks::of(&entry), Marks::default());
         Some(entry)
     }
 
     /// Removes an entry; whether it was there.
     pub(crate) fn remove(&mut self, env: &mut Environment, place: Place, key: &[u8]) -> bool {
         let Some(entry) = self.take(env, place, key) else { return false };
+        env.clocks.note_removal(&entry, place.hash);
         self.bury(env, entry);
         true
     }
@@ -512,14 +477,14 @@ impl Db {
                 Expiry::At(at) => Some(at),
             };
             let mut entry = Entry::new(key, expiry, body);
-            entry.set_clock(env.access.fresh());
+            env.clocks.start(&mut entry, place.hash);
             env.capture.mark_visited(place.slot, &mut entry);
             self.slots.insert_new(place, entry);
-            self.index_key(place, false, expiry.is_some());
+            self.index_key(env, place, None, expiry);
             return;
         };
         env.capture.before_removal(self.image, place.slot, entry);
-        entry.set_clock(env.access.touched(entry.clock(), &mut env.rng));
+        env.clocks.touch(entry, place.hash, Use::Change);
         let before = Marks::of(entry);
         let expiry = match expiry {
             Expiry::Keep => entry.expiry(),
@@ -534,7 +499,7 @@ impl Db {
             old => old,
         };
         env.bury(old);
-        self.index(place, before, after);
+        self.index(env, place, before, after);
     }
 
     /// Sets or removes the expiry of a key and returns the old one; `None` when there is no such key.
@@ -546,11 +511,12 @@ impl Db {
     ) -> Option<Option<UnixMs>> {
         let place = self.slots.place(key);
         let entry = self.slots.find_mut(place, key)?;
+        env.clocks.touch(entry, place.hash, Use::Change);
         let old = entry.expiry();
         if old != expiry {
             env.capture.before_change(self.image, place.slot, entry);
             entry.set_expiry(expiry);
-            self.index_key(place, old.is_some(), expiry.is_some());
+            self.index_key(env, place, old, expiry);
         }
         Some(old)
     }
@@ -594,8 +560,8 @@ impl Db {
                     unfinished.push(Unfinished::of(entry, grouping.slot_of(entry.key()), next));
                 }
             }),
-            Tables::Volatile => self.volatile.defrag(cursor, mover, |_, _| {}),
-            Tables::VolatileHashes => self.volatile_hashes.defrag(cursor, mover, |_, _| {}),
+            Tables::Volatile => self.volatile.defrag(cursor, mover),
+            Tables::VolatileHashes => self.volatile_hashes.defrag(cursor, mover),
         }
     }
 
@@ -618,34 +584,36 @@ impl Db {
 
     /// Keeps the indexes true to an entry.
     #[inline]
-    fn index(&mut self, place: Place, before: Marks, after: Marks) {
-        self.index_key(place, before.key, after.key);
-        self.index_fields(place, before.fields, after.fields);
+    fn index(&mut self, env: &Environment, place: Place, before: Marks, after: Marks) {
+        self.index_key(env, place, before.key, after.key);
+        self.index_fields(env, place, before.fields, after.fields);
     }
 
     /// Keeps the index true to the expiry of an entry.
     #[inline]
-    fn index_key(&mut self, place: Place, was_volatile: bool, is_volatile: bool) {
-        reindex(&mut self.volatile, place, was_volatile, is_volatile);
+    fn index_key(
+        &mut self,
+        env: &Environment,
+        place: Place,
+        before: Option<UnixMs>,
+        after: Option<UnixMs>,
+    ) {
+        if before != after {
+            self.volatile.change(place.id(), before, after, env.clocks.access().now);
+        }
     }
 
-    /// Keeps the index true to a hash, some of whose fields have deadlines, or none.
+    /// Keeps the index true to the first deadline of a hash.
     #[inline]
-    pub(crate) fn index_fields(&mut self, place: Place, had_deadlines: bool, has_deadlines: bool) {
-        reindex(&mut self.volatile_hashes, place, had_deadlines, has_deadlines);
-    }
-}
-
-#[inline]
-fn reindex(index: &mut Table<Id>, place: Place, was_there: bool, is_there: bool) {
-    if was_there == is_there {
-        return;
-    }
-    let id = place.id();
-    if is_there {
-        index.insert_new(hash_of_number(id), Id(id));
-    } else {
-        let removed = index.remove(hash_of_number(id), &id);
-        assert!(removed.is_some(), "every entry that the index is about is in it");
+    pub(crate) fn index_fields(
+        &mut self,
+        env: &Environment,
+        place: Place,
+        before: Option<UnixMs>,
+        after: Option<UnixMs>,
+    ) {
+        if before != after {
+            self.volatile_hashes.change(place.id(), before, after, env.clocks.access().now);
+        }
     }
 }

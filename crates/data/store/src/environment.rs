@@ -2,9 +2,8 @@
 
 use base::buffer::{Buffer, SHARED_BYTES_MIN, Shared};
 
-use crate::access::Access;
+use crate::access::Clocks;
 use crate::graveyard::Graveyard;
-use crate::rng::Rng;
 use crate::slots::ELEMENTS_SAMPLED;
 use crate::snapshot::Capture;
 use crate::thresholds::Thresholds;
@@ -14,11 +13,9 @@ use crate::value::Body;
 #[derive(Debug)]
 pub(crate) struct Environment {
     pub(crate) thresholds: Thresholds,
-    pub(crate) access: Access,
+    pub(crate) clocks: Clocks,
     pub(crate) capture: Capture,
     pub(crate) graveyard: Graveyard,
-    /// For the chances of LFU counters only; no data depends on it.
-    pub(crate) rng: Rng,
     /// See [`Store::offer`](crate::Store::offer).
     pub(crate) offered: Option<Shared>,
 }

@@ -229,12 +229,17 @@ impl Evictor {
     fn sample(&mut self, store: &Store, number: u16, samples: usize, rng: &mut Rng) {
         let db = store.db(number);
         let (policy, access, slots) = (self.policy, store.access(), self.slots.clone());
-        let offer = |entry: &Entry| {
+        let mut offer = |entry: &Entry| {
             if self.may_go(store, entry.key()) {
                 self.offer(number, entry, policy.merit(entry, access));
             }
         };
         match slots {
+            // Where all of the earliest keys must stay, the sample below finds other keys.
+            _ if policy == Policy::VolatileTtl => {
+                db.sample_earliest(rng, samples, &mut offer);
+                db.sample_volatile(rng, samples, offer);
+            }
             _ if policy.is_volatile() => db.sample_volatile(rng, samples, offer),
             Some(slots) => db.sample_in(&slots, rng, samples, offer),
             None => db.sample(rng, samples, offer),

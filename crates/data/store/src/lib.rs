@@ -40,7 +40,7 @@ mod unfold;
 pub mod value;
 pub mod zset;
 
-pub use access::Access;
+pub use access::{Access, Use};
 pub use apply::{ApplyError, Outcome};
 pub use db::Db;
 pub use dict::Entry;

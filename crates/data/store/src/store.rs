@@ -7,7 +7,7 @@ use base::buffer::Shared;
 use base::{Grouping, SlotSet, UnixMs};
 use wire::effect::Effect;
 
-use crate::access::Access;
+use crate::access::{Access, Clocks, Use};
 use crate::apply::{ApplyError, Outcome};
 use crate::db::Db;
 use crate::dict::Entry;
@@ -55,10 +55,9 @@ impl Store {
         );
         let env = Environment {
             thresholds: Thresholds::default(),
-            access: Access::default(),
+            clocks: Clocks::new(rng),
             capture: Capture::default(),
             graveyard,
-            rng,
             offered: None,
         };
         let libraries = Libraries::default();
@@ -140,16 +139,16 @@ impl Store {
         self.len() == 0
     }
 
-    /// The entry of a key that a command reads: counts as a use for LRU and LFU.
+    /// A command begins. With `is_counting`, its look-ups and effects are uses for LRU and LFU.
     #[inline]
-    pub fn touch(&mut self, number: u16, key: &[u8]) -> Option<&Entry> {
-        self.touch_at(number, self.db(number).place(key), key)
+    pub fn begin_command(&mut self, is_counting: bool) {
+        self.env.clocks.begin_command(is_counting);
     }
 
-    /// As [`touch`](Self::touch) for a caller who knows the key's place.
+    /// The entry of a key that a command uses.
     #[inline]
-    pub fn touch_at(&mut self, number: u16, place: Place, key: &[u8]) -> Option<&Entry> {
-        self.dbs[usize::from(number)].touch(&mut self.env, place, key)
+    pub fn touch(&mut self, number: u16, place: Place, key: &[u8], why: Use) -> Option<&Entry> {
+        self.dbs[usize::from(number)].touch(&mut self.env, place, key, why)
     }
 
     /// Remembers when a consumer of a stream has asked for entries last, if it is there. That is no part of the data:
@@ -175,12 +174,12 @@ impl Store {
     }
 
     pub fn access(&self) -> &Access {
-        &self.env.access
+        self.env.clocks.access()
     }
 
     /// Tells the time and the meaning of the access clocks; once a turn.
     pub fn set_access(&mut self, access: Access) {
-        self.env.access = access;
+        self.env.clocks.set_access(access);
     }
 
     pub fn graveyard(&self) -> &Graveyard {
@@ -220,7 +219,7 @@ impl Store {
     ) {
         note_key(self, db, key);
         let mut entry = Entry::new(key, expiry, body);
-        entry.set_clock(clock.unwrap_or_else(|| self.env.access.fresh()));
+        entry.set_clock(clock.unwrap_or(self.env.clocks.fresh()));
         self.dbs[usize::from(db)].insert(&mut self.env, entry);
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::allocation::size_class;
 
 /// Shorter strings are copied, which costs less than their own allocation and their own part of a write.
-pub const SHARED_BYTES_MIN: usize = 64 << 10;
+pub const SHARED_BYTES_MIN: usize = 8 << 10;
 
 /// A part of a reference-counted allocation.
 #[derive(Clone, Debug)]
@@ -82,6 +82,14 @@ impl Buffer {
         }
         let Buffer::Owned(bytes) = self else { unreachable!("shared bytes were replaced above") };
         bytes
+    }
+
+    /// The whole allocation, unless it has other owners. Its length and content must stay.
+    pub fn allocation_mut(&mut self) -> Option<&mut Vec<u8>> {
+        match self {
+            Buffer::Owned(bytes) => Some(bytes),
+            Buffer::Shared(shared) => Arc::get_mut(&mut shared.allocation),
+        }
     }
 
     pub fn as_shared(&self) -> Option<&Shared> {

@@ -2,12 +2,14 @@
 
 use std::ops::Range;
 
-use base::buffer::SHARED_BYTES_MIN;
 use net::Token;
 use wire::resp::request::ProtocolError;
 
 /// Commands that one client may run per turn; the rest of its input waits for the next turn.
 pub(crate) const CLIENT_COMMANDS_MAX: usize = 1024;
+
+/// A shorter request arrives in a buffer that is used again, so the store copies its value.
+const LONG_REQUEST_BYTES_MIN: usize = 64 << 10;
 
 /// What one client has sent.
 #[derive(Debug)]
@@ -43,7 +45,7 @@ impl Input {
     /// Whether the bytes are one long request and nothing else, so that the store can keep them.
     #[inline]
     pub(crate) fn is_one_long_request(&self) -> bool {
-        self.parsed >= SHARED_BYTES_MIN
+        self.parsed >= LONG_REQUEST_BYTES_MIN
             && self.parsed == self.bytes.len()
             && self.requests.len() == 1
             && self.quoted.is_empty()

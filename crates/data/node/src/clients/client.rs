@@ -642,7 +642,7 @@ impl Keyspace {
     #[inline]
     pub(crate) fn serve(&mut self, session: &Session) {
         self.select(session.db);
-        self.no_touch = session.no_touch;
+        self.store_mut().begin_command(!session.no_touch);
         self.sees_due = session.is_master | session.is_import_source;
     }
 

@@ -10,8 +10,8 @@
 //!
 //! Three ways to look, for each type `T` and untyped:
 //! - `list(key)`: a client reads; counts a hit or miss, and touches the entry's LRU or LFU clock.
-//! - `peek_list(key)`: a writer looks before it changes; neither counted nor touched.
-//! - `view_list(key)`: the same through `&self`, for several keys at once; a due key is invisible, but
+//! - `peek_list(key)`: a writer looks before it changes; touches the clock, also if nothing changes then.
+//! - `view_list(key)`: through `&self`, for several keys at once, and touches nothing; a due key is invisible, but
 //!   stays (call `settle(key)` first to have it removed).
 //!
 //! Invariants
@@ -95,8 +95,6 @@ pub struct Keyspace {
     /// The latest time at which an op that is part of the data was made, as far as its record was read.
     newest_time: UnixMs,
     db: u16,
-    /// The running client's look-ups touch no clocks (CLIENT NO-TOUCH).
-    pub(crate) no_touch: bool,
     /// A script runs: what it sees is in an order, where a client sees none.
     pub(crate) is_for_script: bool,
     is_replica: bool,
@@ -174,7 +172,6 @@ impl Keyspace {
             shown_us: 0,
             newest_time: UnixMs(0),
             db: 0,
-            no_touch: false,
             is_for_script: false,
             is_replica: false,
             sees_due: false,

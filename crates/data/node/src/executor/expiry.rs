@@ -24,15 +24,13 @@ use crate::executor::turn::Executor;
 
 /// Time in one turn.
 const TURN_TIME_MAX: Duration = Duration::from_millis(1);
-/// Volatile keys that a slice looks at: with the least effort, and more for each step of
+/// Due keys that a slice removes: with the least effort, and more for each step of
 /// `active-expire-effort` above it.
 const SLICE_KEYS: usize = 64;
 const SLICE_KEYS_PER_EFFORT: usize = 16;
 /// Share of the time (per cent) that a cycle may take, likewise (Redis: the same).
 const CYCLE_PERCENT: u32 = 25;
 const CYCLE_PERCENT_PER_EFFORT: u32 = 2;
-/// Weight of the newest slice in the running average of INFO's `expired_stale_perc`.
-const AVERAGE_WEIGHT: f64 = 0.05;
 
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryCycle {
@@ -55,11 +53,15 @@ impl Executor {
         if self.keys.is_replica() && self.node.env.is_active_expire_on {
             self.keys.expire_own();
         }
-        for db in volatile_databases(self.keys.store()) {
+        let (store, mut due, mut volatile) = (self.keys.store(), 0, 0);
+        for db in volatile_databases(store) {
+            due += store.db(db).due_len(self.node.env.now);
+            volatile += store.db(db).volatile_len();
             if !self.expiry.queue.contains(&db) {
                 self.expiry.queue.push_back(db);
             }
         }
+        self.node.env.counters.expired_stale_percent = 100.0 * due as f64 / volatile.max(1) as f64;
         let percent = CYCLE_PERCENT + CYCLE_PERCENT_PER_EFFORT * self.effort();
         self.expiry.left = Duration::from_secs(1) / self.node.env.limits.hz.max(1) * percent / 100;
     }
@@ -82,7 +84,7 @@ impl Executor {
         while spent < allowance
             && let Some(db) = self.expiry.queue.pop_front()
         {
-            let has_more_keys = self.expire_keys(db, budget);
+            let has_more_keys = self.keys.expire_slice(db, budget).is_rewarding();
             let has_more_fields = self.keys.expire_fields_slice(db, budget).is_rewarding();
             if has_more_keys || has_more_fields {
                 self.expiry.queue.push_back(db);
@@ -96,18 +98,6 @@ impl Executor {
             self.expiry.left = self.expiry.left.saturating_sub(spent);
             self.node.env.counters.expired_time_cap_reached += u64::from(!self.expiry.is_running());
         }
-    }
-
-    /// A slice of the keys; whether another is worth its time.
-    fn expire_keys(&mut self, db: u16, budget: usize) -> bool {
-        let slice = self.keys.expire_slice(db, budget);
-        let counters = &mut self.node.env.counters;
-        if slice.examined > 0 {
-            let percent = 100.0 * slice.due as f64 / slice.examined as f64;
-            counters.expired_stale_percent +=
-                AVERAGE_WEIGHT * (percent - counters.expired_stale_percent);
-        }
-        slice.is_rewarding()
     }
 
     /// Steps of `active-expire-effort` above the least.

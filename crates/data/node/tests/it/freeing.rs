@@ -488,7 +488,7 @@ fn fields_that_expire() {
     let past = format!("HPEXPIREAT k 1 FIELDS {MANY} {}", members.join(" "));
     bench.check_frees(&["fill hash k", &past], MANY - 100, FREES_OF_SHRINKING_MAX);
     let later = format!("HPEXPIRE k 1000000 FIELDS {MANY} {}", members.join(" "));
-    bench.check(&["fill hash k", &later, "DEL k"], 2 * MANY);
+    bench.check(&["fill hash k", &later, "DEL k"], MANY);
 }
 
 #[test]

@@ -54,6 +54,7 @@ mod told;
 mod tools;
 mod top_keys;
 mod transcript;
+mod uses;
 
 #[global_allocator]
 static ALLOCATOR: store::memory::CountingAllocator<std::alloc::System> =

@@ -140,6 +140,8 @@ fn all_commands_get_the_same_replies() {
             let found =
                 duel.run(&Script::generate_for(Some(peer), seed, STEPS)).unwrap().differences;
             assert!(found.is_empty(), "{peer:?}: {}", found[0]);
+            let found = crate::uses::differences(&server.address(), Some(peer), seed);
+            assert!(found.is_empty(), "{peer:?}: {found:#?}");
         }
     }
 }

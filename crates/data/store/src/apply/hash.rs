@@ -68,10 +68,10 @@ fn change(
 ) -> Result<Option<usize>, ApplyError> {
     let limits = target.env.thresholds;
     let Some(entry) = target.find(Kind::Hash, what)? else { return Ok(None) };
-    let (had_deadlines, count, has_deadlines, is_empty) = entry.edit(|hash: &mut Hash| {
-        (hash.has_deadlines(), run(hash, &limits), hash.has_deadlines(), hash.is_empty())
+    let (before, count, after, is_empty) = entry.edit(|hash: &mut Hash| {
+        (hash.first_deadline(), run(hash, &limits), hash.first_deadline(), hash.is_empty())
     });
-    target.db.index_fields(target.place, had_deadlines, has_deadlines);
+    target.db.index_fields(target.env, target.place, before, after);
     if is_empty {
         target.remove();
     }

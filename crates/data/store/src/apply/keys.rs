@@ -16,17 +16,15 @@ pub(super) fn apply(
     if matches!(effect, Effect::FlushDb | Effect::FlushAll | Effect::SwapDb { .. }) {
         store.renew_indexes_version();
     }
-    if store.env.access.is_lrm {
+    if store.access().is_lrm {
         // Under the other policies, these effects keep the clock of the key.
         let (db, key) = match *effect {
-            Effect::ExpireAt { key, .. }
-            | Effect::Persist { key }
-            | Effect::Rename { to: key, .. } => (db, key),
+            Effect::Rename { to: key, .. } => (db, key),
             Effect::Copy { to_db, to: key, .. } | Effect::Move { key, to_db } => (to_db, key),
             _ => return Ok(outcome),
         };
         let (db, env) = parts(store, db);
-        db.set_clock(key, env.access.fresh());
+        db.set_clock(key, env.clocks.fresh());
     }
     Ok(outcome)
 }

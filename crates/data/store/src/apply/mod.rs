@@ -140,7 +140,7 @@ impl Target<'_> {
     /// Stores the key, which is not there, with a new clock.
     fn create(&mut self, body: Body<'_>) {
         let mut entry = Entry::new(self.key, None, body);
-        entry.set_clock(self.env.access.fresh());
+        self.env.clocks.start(&mut entry, self.place.hash);
         self.db.insert_at(self.env, self.place, entry);
     }
 

@@ -1,10 +1,14 @@
 //! Effects on strings.
 
+use base::allocation::size_class;
 use wire::effect::Expiry;
 
 use super::{ApplyError, Outcome, STRING_BYTES_MAX, Target};
 use crate::snapshot::Change;
 use crate::value::{Body, Kind, StringRef, Value};
+
+/// A string that grows gets an eighth more than it needs, and no more than this.
+const SPARE_BYTES_MAX: usize = 1 << 20;
 
 pub(super) fn set(target: Target<'_>, value: &[u8], expiry: Expiry) -> Outcome {
     let Target { db, env, key, place } = target;
@@ -29,6 +33,7 @@ pub(super) fn append(mut target: Target<'_>, value: &[u8]) -> Result<Outcome, Ap
     };
     check_length(old as u64, value.len())?;
     let bytes = large(&mut target, &Change::Nothing);
+    reserve(bytes, old + value.len());
     bytes.extend_from_slice(value);
     Ok(Outcome::count(bytes.len()))
 }
@@ -51,11 +56,22 @@ pub(super) fn set_range(
     if end <= bytes.len() {
         bytes[start..end].copy_from_slice(value);
     } else {
-        bytes.reserve(end - bytes.len());
+        reserve(bytes, end);
         bytes.resize(start, 0);
         bytes.extend_from_slice(value);
     }
     Ok(Outcome::count(bytes.len()))
+}
+
+/// Makes room for a string of `length` bytes. The spare room counts for `maxmemory`, so the room is small.
+fn reserve(bytes: &mut Vec<u8>, length: usize) {
+    if length > bytes.capacity() {
+        let spare = if bytes.is_empty() { 0 } else { (length / 8).min(SPARE_BYTES_MAX) };
+        // The allocator rounds up anyway.
+        bytes.reserve_exact(
+            size_class(length).clamp(length + spare, length + SPARE_BYTES_MAX) - bytes.len(),
+        );
+    }
 }
 
 /// Where `added` bytes behind `start` end, if a string may be that long.

@@ -10,7 +10,7 @@
 //! - A step is a bucket of a table, a leaf of a tree, or a node of a list or stream. It copies no allocation above 14 KiB.
 //! - Commands may run between two slices. A pass holds cursors only, and any number is a valid cursor.
 //!
-//! What does not move: nodes that a snapshot shares, deadlines of fields, groups of streams, the trees over the nodes of long
+//! What does not move: nodes that a snapshot shares, lists and indexes of fields' deadlines, groups of streams, the trees over the nodes of long
 //! streams, and large JSON documents.
 
 mod mover;

@@ -313,6 +313,12 @@ impl Entry {
         Some(UnixMs(unsafe { self.at(HEAD_BYTES).cast::<u64>().read_unaligned() }))
     }
 
+    /// When the first field of a hash expires.
+    #[inline]
+    pub fn first_field_deadline(&self) -> Option<UnixMs> {
+        if self.form() == form::HASH { self.held::<Hash>().first_deadline() } else { None }
+    }
+
     /// Sets, changes or removes the expiry. The entry may move.
     pub(crate) fn set_expiry(&mut self, expiry: Option<UnixMs>) {
         match (self.expiry(), expiry) {
@@ -594,7 +600,7 @@ impl Entry {
         }
         if let Some(buffer) = self.held_mut::<Box<Buffer>>() {
             mover.boxed(buffer);
-            if let Buffer::Owned(bytes) = &mut **buffer {
+            if let Some(bytes) = buffer.allocation_mut() {
                 mover.vec(bytes);
             }
         }

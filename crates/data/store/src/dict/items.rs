@@ -2,11 +2,13 @@
 //!
 //! ```text
 //!   Bytes   ┌ bytes ┐
-//!   Pair    ┌ key length: u8, or 255 and u32 ┬ key ┬ value ┐
+//!   Pair    ┌ 254 and a deadline u64, if any ┬ key length: u8, or 255 and u32 ┬ key ┬ value ┐
 //!   Scored  ┌ score f64 ┬ bytes ┐
 //! ```
 
 use std::fmt;
+
+use base::UnixMs;
 
 use super::block::Block;
 use super::{Item, Salted, hash_of};
@@ -58,13 +60,16 @@ impl fmt::Debug for Bytes {
 /// A key and its value: field of a hash.
 pub struct Pair(Block);
 
-/// First byte of a pair whose key is this long or longer; the length follows as u32.
+/// First byte of a pair with a deadline. The deadline follows.
+const HAS_DEADLINE: u8 = u8::MAX - 1;
+const DEADLINE_BYTES: usize = 1 + size_of::<u64>();
+/// Stands for a key length that does not fit one byte. The length follows as u32.
 const LONG_KEY: u8 = u8::MAX;
 
 impl Pair {
     pub fn new(key: &[u8], value: &[u8]) -> Pair {
         Pair(match u8::try_from(key.len()) {
-            Ok(length) if length < LONG_KEY => Block::concat(&[&[length], key, value]),
+            Ok(length) if length < HAS_DEADLINE => Block::concat(&[&[length], key, value]),
             Ok(_) | Err(_) => {
                 let length = u32::try_from(key.len()).expect("a key is shorter than 4 GiB");
                 Block::concat(&[&[LONG_KEY], &length.to_le_bytes(), key, value])
@@ -75,14 +80,38 @@ impl Pair {
     /// Where the key starts and where it ends.
     #[inline]
     fn key_range(&self) -> (usize, usize) {
-        let bytes = self.0.bytes();
-        match bytes[0] {
-            LONG_KEY => {
-                let length: [u8; 4] = bytes[1..5].try_into().expect("four bytes were sliced");
-                (5, 5 + u32::from_le_bytes(length) as usize)
-            }
+        match self.0.bytes()[0] {
+            HAS_DEADLINE => self.key_range_from(DEADLINE_BYTES),
+            LONG_KEY => self.key_range_from(0),
             length => (1, 1 + usize::from(length)),
         }
+    }
+
+    /// The same for a key length that stands at `offset`.
+    #[inline(never)]
+    fn key_range_from(&self, offset: usize) -> (usize, usize) {
+        let (start, length) = match &self.0.bytes()[offset..] {
+            [LONG_KEY, a, b, c, d, ..] => (5, u32::from_le_bytes([*a, *b, *c, *d]) as usize),
+            bytes => (1, usize::from(bytes[0])),
+        };
+        (offset + start, offset + start + length)
+    }
+
+    pub fn deadline(&self) -> Option<UnixMs> {
+        let [HAS_DEADLINE, rest @ ..] = self.0.bytes() else { return None };
+        rest.first_chunk().map(|at| UnixMs(u64::from_le_bytes(*at)))
+    }
+
+    /// Sets or removes the deadline, and returns the former deadline.
+    pub fn set_deadline(&mut self, deadline: Option<UnixMs>) -> Option<UnixMs> {
+        let former = self.deadline();
+        match (former, deadline.map(|at| at.0.to_le_bytes())) {
+            (None, None) => {}
+            (None, Some(at)) => self.0 = Block::concat(&[&[HAS_DEADLINE], &at, self.0.bytes()]),
+            (Some(_), None) => self.0 = Block::concat(&[&self.0.bytes()[DEADLINE_BYTES..]]),
+            (Some(_), Some(at)) => self.0.bytes_mut()[1..DEADLINE_BYTES].copy_from_slice(&at),
+        }
+        former
     }
 
     #[inline]
@@ -99,11 +128,11 @@ impl Pair {
 
     /// Replaces the value; in place when the length stays.
     pub fn set_value(&mut self, value: &[u8]) {
-        if self.value().len() == value.len() {
-            let (_, end) = self.key_range();
+        let (_, end) = self.key_range();
+        if self.0.len() - end == value.len() {
             self.0.bytes_mut()[end..].copy_from_slice(value);
         } else {
-            *self = Pair::new(self.key(), value);
+            self.0 = Block::concat(&[&self.0.bytes()[..end], value]);
         }
     }
 
@@ -114,6 +143,12 @@ impl Pair {
     /// Bytes asked of the allocator.
     pub fn heap_bytes(&self) -> usize {
         self.0.heap_bytes()
+    }
+}
+
+impl Clone for Pair {
+    fn clone(&self) -> Pair {
+        Pair(Block::concat(&[self.0.bytes()]))
     }
 }
 
@@ -199,13 +234,17 @@ mod tests {
 
     #[test]
     fn items_give_back_what_they_were_made_of() {
-        for length in [0, 1, 254, 255, 256, 70_000] {
+        for length in [0, 1, 253, 254, 255, 256, 70_000] {
             let key = vec![b'k'; length];
             let mut pair = Pair::new(&key, b"value");
             assert_eq!((pair.key(), pair.value()), (key.as_slice(), b"value".as_slice()));
             pair.set_value(b"other");
             assert_eq!((pair.key(), pair.value()), (key.as_slice(), b"other".as_slice()));
+            assert_eq!(pair.set_deadline(Some(UnixMs(7))), None);
+            assert_eq!(pair.set_deadline(Some(UnixMs(9))), Some(UnixMs(7)));
+            assert_eq!((pair.key(), pair.value()), (key.as_slice(), b"other".as_slice()));
             pair.set_value(b"");
+            assert_eq!(pair.set_deadline(None), Some(UnixMs(9)));
             assert_eq!((pair.key(), pair.value()), (key.as_slice(), b"".as_slice()));
             assert_eq!(Bytes::new(&key).as_slice(), key);
             let mut scored = Scored::new(1.5, &key);

@@ -1,80 +1,172 @@
-//! When the fields of one hash expire.
+//! The fields of a hash with their deadlines.
 //!
 //! ```text
-//!   by field   field -> time          does this one expire?
-//!   by time    (time, field), ...     which expire first?
+//!   listed    ┌ time u64 ┬ length u32 ┬ field ┐ ...     one allocation, the earliest first
+//!   indexed   each deadline in its field's Pair, and a B-tree of (time, hash of the field)
 //! ```
 //!
-//! Invariant: both hold the same pairs; the two share the bytes of a field.
+//! A listpack always has listed deadlines. A table changes to the index when its list grows long, and keeps the index.
+//!
+//! Invariant: the index has a (time, hash) exactly if a pair has that deadline and that hash.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use base::UnixMs;
 use base::allocation::size_class;
-use hashbrown::HashMap;
 
-use crate::pick::extrapolate;
+use super::fields::Fields;
+use crate::dict::{Item as _, Pair, Table, hash_of};
 
-/// The deadlines of some of a hash's fields.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Deadlines {
-    by_field: HashMap<Arc<[u8]>, UnixMs, foldhash::fast::RandomState>,
-    by_time: BTreeSet<(UnixMs, Arc<[u8]>)>,
+/// The longest list of a table. Each look-up walks the list, and each change copies the list.
+const LISTED_BYTES_MAX: usize = 512;
+/// The time and the length before a field in the list.
+const HEAD_BYTES: usize = size_of::<u64>() + size_of::<u32>();
+
+/// Fields of which some may expire.
+#[derive(Clone, Debug)]
+pub(super) struct Volatile {
+    pub(super) fields: Fields,
+    deadlines: Deadlines,
 }
 
-impl Deadlines {
-    pub(super) fn len(&self) -> usize {
-        self.by_time.len()
-    }
+#[derive(Clone, Debug)]
+enum Deadlines {
+    Listed(Box<[u8]>),
+    Indexed(BTreeSet<(UnixMs, u64)>),
+}
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.by_time.is_empty()
+impl Volatile {
+    pub(super) fn new(fields: Fields) -> Volatile {
+        Volatile { fields, deadlines: Deadlines::Listed(Box::default()) }
     }
 
     pub(super) fn get(&self, field: &[u8]) -> Option<UnixMs> {
-        self.by_field.get(field).copied()
+        match &self.deadlines {
+            Deadlines::Listed(list) => records(list).find(|it| it.1 == field).map(|it| it.0),
+            Deadlines::Indexed(_) => self.table().find(hash_of(field), field)?.deadline(),
+        }
     }
 
     pub(super) fn first(&self) -> Option<UnixMs> {
-        self.by_time.first().map(|(at, _)| *at)
-    }
-
-    pub(super) fn set(&mut self, field: &[u8], at: UnixMs) {
-        self.take(field);
-        let field: Arc<[u8]> = field.into();
-        self.by_field.insert(field.clone(), at);
-        self.by_time.insert((at, field));
-    }
-
-    /// Takes the deadline of a field away, if it has one, and returns the name of the field.
-    pub(super) fn take(&mut self, field: &[u8]) -> Option<Arc<[u8]>> {
-        // Most fields of most hashes have none.
-        if self.by_field.is_empty() {
-            return None;
+        match &self.deadlines {
+            Deadlines::Listed(list) => records(list).next().map(|(at, _)| at),
+            Deadlines::Indexed(index) => index.first().map(|(at, _)| *at),
         }
-        let pair = self.by_field.remove_entry(field).map(|(field, at)| (at, field))?;
-        let was_there = self.by_time.remove(&pair);
-        assert!(was_there, "both orders hold the same pairs");
-        Some(pair.1)
     }
 
-    /// All pairs, the first to expire first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (UnixMs, &Arc<[u8]>)> {
-        self.by_time.iter().map(|(at, field)| (*at, field))
+    /// All deadlines with their fields, the earliest first.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (UnixMs, &[u8])> {
+        let (list, index) = match &self.deadlines {
+            Deadlines::Listed(list) => (&**list, None),
+            Deadlines::Indexed(index) => (&[][..], Some(index)),
+        };
+        let indexed = index.into_iter().flatten().flat_map(|&(at, hash)| {
+            pairs_at(self.table(), at, hash).map(move |pair| (at, pair.key()))
+        });
+        records(list).chain(indexed)
     }
 
-    /// The fields that are due at `now`.
-    pub(super) fn due(&self, now: UnixMs) -> impl Iterator<Item = &Arc<[u8]>> {
-        self.iter().take_while(move |(at, _)| *at <= now).map(|(_, field)| field)
+    /// Gives a deadline to a field that is there.
+    pub(super) fn set(&mut self, field: &[u8], at: UnixMs) {
+        if let Deadlines::Listed(list) = &self.deadlines
+            && self.fields.table().is_some()
+            && list.len() + HEAD_BYTES + field.len() > LISTED_BYTES_MAX
+        {
+            let list = std::mem::replace(&mut self.deadlines, Deadlines::Indexed(BTreeSet::new()));
+            let Deadlines::Listed(list) = list else { unreachable!("matched above") };
+            records(&list).for_each(|(at, field)| _ = self.replace(field, Some(at)));
+        }
+        self.replace(field, Some(at));
     }
 
-    /// Bytes allocated, about: nodes of the tree are taken to be two thirds full, and names are judged by `samples` of them
-    /// (0: by all).
-    pub(super) fn memory_bytes(&self, samples: usize) -> usize {
-        let names = self.by_field.keys().map(|field| size_class(16 + field.len()));
-        let names = extrapolate(names, self.len(), samples);
-        let pair = size_of::<(UnixMs, Arc<[u8]>)>();
-        names + self.by_field.allocation_size() + self.len() * pair * 3 / 2
+    /// Removes the deadline of a field. Returns whether the field had a deadline.
+    pub(super) fn clear(&mut self, field: &[u8]) -> bool {
+        self.replace(field, None).is_some()
     }
+
+    /// Removes a field with its deadline, as [`Fields::take`] does.
+    pub(super) fn take(&mut self, field: &[u8]) -> Option<Option<Pair>> {
+        let pair = self.fields.take(field)?;
+        match self.deadlines {
+            Deadlines::Listed(_) => _ = self.clear(field),
+            Deadlines::Indexed(_) => self.unindex(pair.as_ref().and_then(Pair::deadline), field),
+        }
+        Some(pair)
+    }
+
+    /// Returns the former deadline.
+    fn replace(&mut self, field: &[u8], at: Option<UnixMs>) -> Option<UnixMs> {
+        match &mut self.deadlines {
+            Deadlines::Listed(list) => relist(list, field, at),
+            Deadlines::Indexed(index) => {
+                let former = self.fields.pair_mut(field)?.set_deadline(at);
+                index.extend(at.map(|at| (at, hash_of(field))));
+                self.unindex(former, field);
+                former
+            }
+        }
+    }
+
+    /// Removes a former deadline of a field from the index, unless a pair still has that deadline and that hash.
+    fn unindex(&mut self, former: Option<UnixMs>, field: &[u8]) {
+        let (Some(at), hash) = (former, hash_of(field)) else { return };
+        if pairs_at(self.table(), at, hash).next().is_none()
+            && let Deadlines::Indexed(index) = &mut self.deadlines
+        {
+            index.remove(&(at, hash));
+        }
+    }
+
+    fn table(&self) -> &Table<Pair> {
+        self.fields.table().expect("only a table has an index")
+    }
+
+    /// Bytes allocated beside the fields, about. The nodes of the tree count as two thirds full.
+    pub(super) fn deadline_bytes(&self) -> usize {
+        size_class(size_of::<Volatile>())
+            + match &self.deadlines {
+                Deadlines::Listed(list) => size_class(list.len()),
+                Deadlines::Indexed(index) => index.len() * size_of::<(UnixMs, u64)>() * 3 / 2,
+            }
+    }
+}
+
+/// The pairs that an element of the index stands for: one, as a rule.
+fn pairs_at(table: &Table<Pair>, at: UnixMs, hash: u64) -> impl Iterator<Item = &Pair> {
+    table.candidates(hash).filter(move |pair| pair.deadline() == Some(at) && pair.hash() == hash)
+}
+
+fn records(mut list: &[u8]) -> impl Iterator<Item = (UnixMs, &[u8])> {
+    std::iter::from_fn(move || {
+        let (at, rest) = list.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let field;
+        (field, list) = rest.split_at(u32::from_le_bytes(*length) as usize);
+        Some((UnixMs(u64::from_le_bytes(*at)), field))
+    })
+}
+
+/// Sets or removes the deadline of a field in a list, and returns the former deadline.
+fn relist(list: &mut Box<[u8]>, field: &[u8], at: Option<UnixMs>) -> Option<UnixMs> {
+    let bytes_of = |(_, field): (UnixMs, &[u8])| HEAD_BYTES + field.len();
+    let start: usize = records(list).take_while(|it| it.1 != field).map(bytes_of).sum();
+    let former = records(&list[start..]).next();
+    let (end, former) = (start + former.map_or(0, bytes_of), former.map(|(at, _)| at));
+    if former == at {
+        return former;
+    }
+    let added = at.map_or(0, |at| bytes_of((at, field)));
+    let mut next = Vec::with_capacity(list.len() - (end - start) + added);
+    next.extend_from_slice(&list[..start]);
+    next.extend_from_slice(&list[end..]);
+    if let Some(at) = at {
+        let place: usize = records(&next).take_while(|it| *it < (at, field)).map(bytes_of).sum();
+        let length = u32::try_from(field.len()).expect("a field is shorter than 4 GiB");
+        for part in [&at.0.to_le_bytes(), &length.to_le_bytes()[..], field] {
+            next.extend_from_slice(part);
+        }
+        next[place..].rotate_right(added);
+    }
+    *list = next.into_boxed_slice();
+    former
 }

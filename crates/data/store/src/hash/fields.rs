@@ -19,7 +19,7 @@ use crate::defrag::{Cursor, Mover};
 use crate::dict::{PackedBox, Pair, Table, hash_of};
 use crate::{Rng, Thresholds, pick};
 
-/// Fields with values, none of which expires.
+/// Fields with values.
 #[derive(Clone, Debug)]
 pub(super) struct Fields {
     form: Form,
@@ -38,7 +38,7 @@ impl Clone for Form {
             Form::Hashtable(table) => {
                 let mut copy = Table::with_capacity(table.len());
                 for pair in table.iter() {
-                    copy.insert_new(hash_of(pair.key()), Pair::new(pair.key(), pair.value()));
+                    copy.insert_new(hash_of(pair.key()), pair.clone());
                 }
                 Form::Hashtable(PackedBox::new(copy))
             }
@@ -100,6 +100,12 @@ impl Fields {
             Form::Listpack(_) => None,
             Form::Hashtable(table) => Some(table),
         }
+    }
+
+    /// The pair of a field in the table form.
+    pub(super) fn pair_mut(&mut self, field: &[u8]) -> Option<&mut Pair> {
+        let Form::Hashtable(table) = &mut self.form else { return None };
+        table.find_mut(hash_of(field), field)
     }
 
     pub(super) fn set_pinned(&mut self, is_pinned: bool) {

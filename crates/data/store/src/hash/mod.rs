@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   fixed       Fields                  a listpack or a table
-//!   volatile    Fields + Deadlines      from the first HEXPIRE on, behind one more pointer
+//!   volatile    Fields + deadlines      from the first HEXPIRE on, behind one more pointer
 //! ```
 //!
 //! Invariants
@@ -14,8 +14,6 @@ mod deadlines;
 mod fields;
 mod visible;
 
-use std::sync::Arc;
-
 use base::UnixMs;
 use wire::listpack::{Element, Listpack};
 use wire::thin::ThinBytes;
@@ -24,7 +22,7 @@ use crate::defrag::{Cursor, Mover};
 use crate::dict::{PackedBox, Pair, Table};
 use crate::graveyard::Remains;
 use crate::{Rng, Thresholds};
-use deadlines::Deadlines;
+use deadlines::Volatile;
 use fields::Fields;
 pub use visible::Visible;
 
@@ -39,15 +37,6 @@ enum Form {
     Fixed(Fields),
     Volatile(PackedBox<Volatile>),
 }
-
-#[derive(Clone, Debug)]
-struct Volatile {
-    fields: Fields,
-    deadlines: Deadlines,
-}
-
-/// A field that was removed: with its value, if that had its own memory, and the name by which it had a deadline.
-pub(crate) type Removed = (Option<Pair>, Option<Arc<[u8]>>);
 
 /// A field and its value.
 pub type Entry<'a> = (Element<'a>, Element<'a>);
@@ -82,17 +71,10 @@ impl Hash {
         }
     }
 
-    fn deadlines(&self) -> Option<&Deadlines> {
+    fn volatile(&self) -> Option<&Volatile> {
         match &self.form {
             Form::Fixed(_) => None,
-            Form::Volatile(volatile) => Some(&volatile.deadlines),
-        }
-    }
-
-    fn deadlines_mut(&mut self) -> Option<&mut Deadlines> {
-        match &mut self.form {
-            Form::Fixed(_) => None,
-            Form::Volatile(volatile) => Some(&mut volatile.deadlines),
+            Form::Volatile(volatile) => Some(volatile),
         }
     }
 
@@ -143,10 +125,7 @@ impl Hash {
 
     /// Bytes allocated, without `Self`. Exact for a listpack; of a table it visits up to `samples` fields.
     pub fn memory_bytes(&self, samples: usize) -> usize {
-        let volatile = self.deadlines().map_or(0, |deadlines| {
-            base::allocation::size_class(size_of::<Volatile>()) + deadlines.memory_bytes(samples)
-        });
-        self.fields().memory_bytes(samples) + volatile
+        self.fields().memory_bytes(samples) + self.volatile().map_or(0, Volatile::deadline_bytes)
     }
 
     /// One step of [defragmenting](crate::defrag). The cursor is that of a scan.
@@ -156,7 +135,7 @@ impl Hash {
 
     /// Allocations, about: what freeing this costs.
     pub fn free_effort(&self) -> usize {
-        self.fields().free_effort() + self.deadlines().map_or(0, Deadlines::len)
+        self.fields().free_effort()
     }
 
     /// The value of a field.
@@ -193,13 +172,16 @@ impl Hash {
     }
 
     /// The same; what is to be freed is added to `remains`.
-    pub(crate) fn delete_into(&mut self, field: &[u8], remains: &mut Remains<Removed>) -> bool {
-        let name = self.deadlines_mut().and_then(|deadlines| deadlines.take(field));
-        match self.fields_mut().take(field) {
-            Some(pair) => remains.add((pair, name)),
-            None => return false,
-        }
-        true
+    pub(crate) fn delete_into(
+        &mut self,
+        field: &[u8],
+        remains: &mut Remains<Option<Pair>>,
+    ) -> bool {
+        let taken = match &mut self.form {
+            Form::Fixed(fields) => fields.take(field),
+            Form::Volatile(volatile) => volatile.take(field),
+        };
+        taken.map(|pair| remains.add(pair)).is_some()
     }
 
     /// All fields with their values.
@@ -222,31 +204,28 @@ impl Hash {
 impl Hash {
     /// Whether any field has a deadline.
     pub fn has_deadlines(&self) -> bool {
-        self.deadlines().is_some_and(|deadlines| !deadlines.is_empty())
+        self.first_deadline().is_some()
     }
 
     /// When a field expires.
     pub fn deadline(&self, field: &[u8]) -> Option<UnixMs> {
-        self.deadlines()?.get(field)
+        self.volatile()?.get(field)
     }
 
     /// When the first field expires.
+    #[inline]
     pub fn first_deadline(&self) -> Option<UnixMs> {
-        self.deadlines()?.first()
+        self.volatile()?.first()
     }
 
     /// All deadlines with their fields, the earliest first.
     pub fn iter_deadlines(&self) -> impl Iterator<Item = (UnixMs, &[u8])> {
-        let all = self.deadlines().into_iter().flat_map(Deadlines::iter);
-        all.map(|(at, field)| (at, &**field))
+        self.volatile().into_iter().flat_map(Volatile::iter)
     }
 
     /// The fields that are due at `now`, in the order of their deadlines.
     pub fn due(&self, now: UnixMs) -> impl Iterator<Item = &[u8]> {
-        self.deadlines()
-            .into_iter()
-            .flat_map(move |deadlines| deadlines.due(now))
-            .map(|field| &**field)
+        self.iter_deadlines().take_while(move |(at, _)| *at <= now).map(|(_, field)| field)
     }
 
     /// Makes a field expire at `at`; whether it is there.
@@ -256,17 +235,19 @@ impl Hash {
         }
         if let Form::Fixed(fields) = &mut self.form {
             let fields = std::mem::replace(fields, Fields::new());
-            let volatile = Volatile { fields, deadlines: Deadlines::default() };
-            self.form = Form::Volatile(PackedBox::new(volatile));
+            self.form = Form::Volatile(PackedBox::new(Volatile::new(fields)));
         }
         let Form::Volatile(volatile) = &mut self.form else { unreachable!("it was just made so") };
-        volatile.deadlines.set(field, at);
+        volatile.set(field, at);
         true
     }
 
     /// Takes a field's deadline away; whether it had one.
     pub fn persist(&mut self, field: &[u8]) -> bool {
-        self.deadlines_mut().and_then(|deadlines| deadlines.take(field)).is_some()
+        match &mut self.form {
+            Form::Fixed(_) => false,
+            Form::Volatile(volatile) => volatile.clear(field),
+        }
     }
 }
 

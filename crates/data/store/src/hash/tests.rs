@@ -115,6 +115,36 @@ proptest! {
     }
 }
 
+proptest! {
+    /// With enough fields for a listpack, a table with a list, and a table with an index.
+    #[test]
+    fn deadlines_are_those_of_a_map(
+        count in 1..80u8,
+        steps in prop::collection::vec((0..6u8, any::<u8>(), 0..20u64), 1..400),
+    ) {
+        let (mut hash, mut model) = (Hash::new(), BTreeMap::new());
+        for (kind, field, at) in steps {
+            let field = (field % count).to_string().into_bytes();
+            match kind {
+                0 => prop_assert_eq!(hash.persist(&field), model.remove(&field).is_some()),
+                1 => _ = (hash.delete(&field), model.remove(&field)),
+                _ => {
+                    hash.set_and_keep(&field, at.to_string().as_bytes(), &limits());
+                    prop_assert_eq!(hash.deadline(&field), model.insert(field.clone(), UnixMs(at)));
+                    prop_assert!(hash.set_deadline(&field, UnixMs(at)));
+                }
+            }
+            prop_assert_eq!(hash.deadline(&field), model.get(&field).copied());
+            prop_assert_eq!(hash.first_deadline(), model.values().min().copied());
+        }
+        let copy = hash.clone();
+        prop_assert!(copy.iter_deadlines().is_sorted_by_key(|(at, _)| at));
+        prop_assert_eq!(copy.iter_deadlines().count(), model.len());
+        let found = copy.iter_deadlines().map(|(at, field)| (field.to_vec(), at));
+        prop_assert_eq!(BTreeMap::from_iter(found), model);
+    }
+}
+
 #[test]
 fn deadlines_follow_their_fields() {
     for count in [4, 100] {

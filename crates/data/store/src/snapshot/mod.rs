@@ -32,7 +32,7 @@ use crate::db::Db;
 use crate::dict::Entry;
 use crate::graveyard::Graveyard;
 use crate::memory::plausible;
-use crate::slots::Slots;
+use crate::slots::{CURSOR_END, Slots};
 use crate::value::Body;
 pub use held::{Held, SnapshotMemory};
 pub(crate) use strand::Change;
@@ -284,14 +284,14 @@ impl Capture {
         let fate = if is_detached { Fate::Detached } else { Fate::Stays };
         let walk = self.walk.as_mut().expect("only called while a walk is under way");
         while *budget > 0 && walk.strands.len() == 0 && !walk.wants_pause() {
-            let Some((slot, position)) = slots.resume_in(&walk.slots, walk.cursor) else {
+            let Some(step) = slots.step_at(Some(&walk.slots), walk.cursor, CURSOR_END) else {
                 walk.cursor = 0;
                 return true;
             };
-            let (parity, mut passed) = (self.parities.contains(slot), 1);
-            let cursor = slots.scan_mut(slot, position, |entry| {
+            let mut passed = 1;
+            let cursor = slots.scan_mut(&step, |slot, entry| {
                 passed += 1;
-                walk.visit(parity, walk.image, entry, fate);
+                walk.visit(self.parities.contains(slot), walk.image, entry, fate);
             });
             *budget = budget.saturating_sub(passed);
             walk.cursor = cursor;

@@ -1,10 +1,10 @@
 //! Ways through a database: scan, random, samples, slots.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Slot, SlotSet, UnixMs};
 use store::expire::Expirer;
-use store::{Db, Place, Rng, Store};
+use store::{Access, Db, Place, Rng, Store};
 use wire::effect::{Effect, End, Expiry};
 
 use crate::model::new_store;
@@ -73,7 +73,6 @@ fn any_number_is_a_valid_cursor() {
         let cursor = rng.next_u64() >> rng.below(64);
         let next = store.db(0).scan(cursor, |_| {});
         assert!(next == 0 || next > cursor);
-        store.db(0).scan_volatile(cursor, |_| {});
     }
 }
 
@@ -159,28 +158,78 @@ fn a_scan_can_end_before_a_slot() {
     }
 }
 
+/// Times to live from a millisecond to days, which clients renew and remove meanwhile.
 #[test]
-fn the_expirer_names_every_due_key_in_one_round() {
-    let mut store = new_store();
-    for n in 0..3_000u64 {
-        let expiry = if n % 3 == 0 { Expiry::Clear } else { Expiry::At(UnixMs(n)) };
-        set(&mut store, &format!("{n}"), expiry);
-    }
-    let (mut expirer, mut due, mut examined) = (Expirer::default(), Vec::new(), 0);
-    while examined < 2_000 {
-        let before = due.len();
-        let slice = expirer.keys(&store, 0, UnixMs(1_500), 100, &mut due);
-        examined += slice.examined;
-        assert!(slice.examined < 200, "a slice is bounded");
-        assert_eq!(slice.due, due.len() - before);
-        for key in &due[before..] {
-            assert!(key.expiry <= UnixMs(1_500));
-            store.apply(0, &Effect::Delete { key: &key.key }).unwrap();
+fn due_keys_are_found_by_their_time_with_little_work() {
+    let (mut store, mut expirer, mut rng) = (new_store(), Expirer::default(), Rng::new(7));
+    let (mut deadlines, mut now, mut work) = (BTreeMap::new(), UnixMs(1 << 40), 0);
+    for round in 0.. {
+        store.set_access(Access { now, ..Access::default() });
+        for _ in 0..if round < 200 { 50 } else { 0 } {
+            let (key, bits) = (rng.below(5_000).to_string(), rng.below(28));
+            let at = now.plus_ms(1 + rng.below(1 << bits));
+            set(&mut store, &key, if bits == 0 { Expiry::Clear } else { Expiry::At(at) });
+            _ = if bits == 0 { deadlines.remove(&key) } else { deadlines.insert(key, at) };
+        }
+        now = now.plus_ms(if round < 400 { 100 } else { 1 << rng.below(22) });
+        loop {
+            let mut due = Vec::new();
+            let slice = expirer.keys(&mut store, 0, now, 64, &mut due);
+            assert!(slice.examined + slice.sorted < 300, "a slice is bounded: {slice:?}");
+            work += slice.examined + slice.sorted;
+            for key in due {
+                assert!(deadlines.remove(str::from_utf8(&key).unwrap()).unwrap() <= now);
+                store.apply(0, &Effect::Delete { key: &key }).unwrap();
+            }
+            if slice.due + slice.sorted == 0 {
+                break;
+            }
+        }
+        assert_eq!(store.db(0).volatile_len(), deadlines.len());
+        match deadlines.values().min() {
+            Some(first) => assert!(*first > now, "a due key was left in round {round}"),
+            None if round >= 200 => break,
+            None => {}
         }
     }
-    // 0..=1500 without the multiples of 3.
-    assert_eq!((examined, due.len()), (2_000, 1_000));
-    assert_eq!(store.db(0).volatile_len(), 1_000);
+    assert!(work < 4 * 10_000, "{work} looks for 10,000 deadlines");
+}
+
+/// A scan goes on while its slots get their own tables, and while they share a table again.
+#[test]
+fn a_small_database_is_small_before_and_after_it_was_large() {
+    let mut store = new_store();
+    (0..1_000).for_each(|n| set(&mut store, &format!("stay:{n}"), Expiry::Clear));
+    let (mut cursor, mut seen) = (0, BTreeSet::new());
+    let mut scan = |store: &Store, end: u16| loop {
+        cursor = store.db(0).scan(cursor, |entry| assert!(seen.insert(entry.key().to_vec())));
+        if Slot::of_cursor(cursor).is_some_and(|slot| slot.get() >= end) || cursor == 0 {
+            break;
+        }
+    };
+    assert!(store.db(0).table_bytes() < 40_000, "{} bytes", store.db(0).table_bytes());
+    scan(&store, 5_000);
+    (0..50_000).for_each(|n| set(&mut store, &format!("{n}"), Expiry::Clear));
+    scan(&store, 10_010);
+    for n in 0..50_000 {
+        store.apply(0, &Effect::Delete { key: format!("{n}").as_bytes() }).unwrap();
+    }
+    scan(&store, u16::MAX);
+    assert_eq!(seen.iter().filter(|key| key.starts_with(b"stay")).count(), 1_000);
+    assert!(store.db(0).table_bytes() < 60_000, "{} bytes", store.db(0).table_bytes());
+}
+
+#[test]
+fn a_string_that_grows_keeps_little_spare_room() {
+    let mut store = new_store();
+    for (length, spare) in [(100_000, 15_000), (20 << 20, 1 << 20)] {
+        for offset in [length, length + 1] {
+            store.apply(0, &Effect::SetRange { key: b"k", offset, value: b"x" }).unwrap();
+            store.apply(0, &Effect::Append { key: b"k", value: b"x" }).unwrap();
+        }
+        let bytes = store.db(0).memory_usage(b"k", 0).unwrap() as u64;
+        assert!(bytes < length + spare + 200, "{bytes} bytes for {length}");
+    }
 }
 
 #[test]
@@ -232,20 +281,19 @@ fn the_expirer_of_fields_takes_its_budget_in_each_slice() {
     for n in 0..500 {
         let (key, pairs) = (format!("h{n}"), vec![b"f".as_slice(), b"v"]);
         store.apply(0, &Effect::HashSet { key: key.as_bytes(), pairs }).unwrap();
-        let fields = vec![(UnixMs(90), b"f".as_slice())];
+        let fields = vec![(UnixMs(900), b"f".as_slice())];
         store.apply(0, &Effect::HashExpire { key: key.as_bytes(), fields }).unwrap();
     }
     let (mut expirer, mut taken) = (Expirer::default(), Vec::new());
     while store.db(0).get(b"large").is_some() {
         let mut due = Vec::new();
-        let slice = expirer.fields(&store, 0, UnixMs(50), 64, &mut due);
+        let slice = expirer.fields(&mut store, 0, UnixMs(50), 64, &mut due);
         for hash in due {
             let fields = hash.fields.iter().map(|field| &**field).collect();
             store.apply(0, &Effect::HashDelete { key: &hash.key, fields }).unwrap();
-            expirer.repeat_fields(0);
         }
         taken.push(slice.due);
     }
-    assert!(taken.into_iter().skip_while(|count| *count == 0).eq([64, 64, 64, 64, 44]));
+    assert_eq!(taken, [64, 64, 64, 64, 44]);
     assert_eq!(store.db(0).volatile_hashes_len(), 500);
 }

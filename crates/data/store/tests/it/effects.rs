@@ -2,6 +2,7 @@
 
 use base::UnixMs;
 use proptest::prelude::*;
+use store::expire::Expiring;
 use store::{ApplyError, Body, Graveyard, Outcome, Rng, Store, digest};
 use wire::effect::{Effect, Expiry};
 
@@ -25,27 +26,14 @@ proptest! {
             prop_assert_eq!(store.db(number).len(), db.len());
             let volatile = db.values().filter(|(_, expiry)| expiry.is_some()).count();
             prop_assert_eq!(store.db(number).volatile_len(), volatile);
-            let mut indexed = 0;
-            let mut cursor = 0;
-            loop {
-                cursor = store.db(number).scan_volatile(cursor, |_| indexed += 1);
-                if cursor == 0 {
-                    break;
-                }
-            }
-            prop_assert_eq!(indexed, volatile);
+            prop_assert_eq!(store.db(number).iter_expiring(Expiring::Keys).count(), volatile);
             let has_deadline = |content: &Plain| match content {
                 Plain::Hash(hash) => hash.values().any(|(_, deadline)| deadline.is_some()),
                 _ => false,
             };
             let hashes = db.values().filter(|(content, _)| has_deadline(content)).count();
             prop_assert_eq!(store.db(number).volatile_hashes_len(), hashes);
-            let mut indexed = 0;
-            while {
-                cursor = store.db(number).scan_volatile_hashes(cursor, |_| indexed += 1);
-                cursor != 0
-            } {}
-            prop_assert_eq!(indexed, hashes);
+            prop_assert_eq!(store.db(number).iter_expiring(Expiring::Fields).count(), hashes);
         }
     }
 

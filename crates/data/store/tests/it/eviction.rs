@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{Slot, SlotSet, UnixMs};
 use store::evict::{Evictor, Policy};
-use store::{Access, Rng, Store};
+use store::{Access, Place, Rng, Store, Use};
 use wire::effect::{Effect, Expiry};
 
 use crate::model::new_store;
@@ -27,7 +27,7 @@ fn filled(is_lfu: bool) -> Store {
     if is_lfu {
         for n in 0..KEYS {
             (0..n / 100).for_each(|_| {
-                store.touch(0, &n.to_le_bytes());
+                store.touch(0, Place::of(&n.to_le_bytes()), &n.to_le_bytes(), Use::Read);
             });
         }
     }
@@ -83,7 +83,7 @@ fn the_least_recently_modified_go_first() {
             store.apply(0, write).unwrap();
         }
         store.set_access(access(9));
-        store.touch(0, expected).unwrap();
+        store.touch(0, Place::of(expected), expected, Use::Read).unwrap();
         let victim = Evictor::default().victim(&store, policy, 64, &mut Rng::new(4)).unwrap();
         assert_eq!(*victim.key, *expected, "{policy:?}");
     }

@@ -49,7 +49,7 @@ fn copy(keys: &mut Keyspace, from: &[u8], to_db: u16, to: &[u8]) -> CmdResult {
     }
     keys.check_room(effects.iter().map(Vec::len))?;
     keys.select(to_db);
-    let removal = keys.exists_in(to_db, to).then_some(Effect::Delete { key: to });
+    let removal = keys.peek_entry_in(to_db, to).map(|_| Effect::Delete { key: to });
     let parts = effects.iter().map(|bytes| Effect::decode(bytes).expect("it was encoded here"));
     let applied =
         removal.into_iter().chain(parts).try_for_each(|it| keys.apply_part(&it).map(drop));

@@ -74,21 +74,21 @@ impl Keyspace {
         self.own_deadlines = keys;
     }
 
-    /// Looks at about `budget` volatile keys of a database and removes those that are due.
+    /// Removes up to about `budget` due keys of a database.
     pub(crate) fn expire_slice(&mut self, db: u16, budget: usize) -> Slice {
         let mut due = Vec::new();
-        let mut slice = self.expirer.keys(&self.store, db, self.now, budget, &mut due);
+        let mut slice = self.expirer.keys(&mut self.store, db, self.now, budget, &mut due);
         if self.is_sharded() {
-            due.retain(|key| self.serves(&key.key) && !self.is_key_locked(&key.key));
+            due.retain(|key| self.serves(key) && !self.is_key_locked(key));
             slice.due = due.len();
         }
         if self.is_global() {
-            due.retain(|key| self.may_expire(db, &key.key, None));
+            due.retain(|key| self.may_expire(db, key, None));
             self.note_waiting(due.len() < slice.due);
             slice.due = due.len();
         }
         for key in due {
-            self.expire(db, &key.key);
+            self.expire(db, &key);
         }
         slice
     }
@@ -164,10 +164,10 @@ impl Keyspace {
         Ok(())
     }
 
-    /// Looks at about `budget` hashes that have fields with deadlines and removes about `budget` due fields at most.
+    /// Removes up to about `budget` due fields of a database.
     pub(crate) fn expire_fields_slice(&mut self, db: u16, budget: usize) -> Slice {
         let mut due = Vec::new();
-        let mut slice = self.expirer.fields(&self.store, db, self.now, budget, &mut due);
+        let mut slice = self.expirer.fields(&mut self.store, db, self.now, budget, &mut due);
         if self.is_sharded() {
             due.retain(|hash| self.serves(&hash.key) && !self.is_key_locked(&hash.key));
             slice.due = due.iter().map(|hash| hash.fields.len()).sum();
@@ -183,9 +183,6 @@ impl Keyspace {
         for DueFields { key, fields } in due {
             let fields = fields.iter().map(|field| &**field).collect();
             self.expire_fields(db, &key, fields);
-        }
-        if slice.due >= budget {
-            self.expirer.repeat_fields(db);
         }
         slice
     }
@@ -203,9 +200,8 @@ impl Keyspace {
             keys.kept_bytes().saturating_sub((stamps + keys.open_bytes()) as u64)
         };
         let before = counted(self);
-        // The first slice may be the short end of a round.
         let databases: Vec<u16> = store::expire::volatile_databases(&self.store).collect();
-        let has_found = databases.iter().chain(&databases).any(|&db| {
+        let has_found = databases.into_iter().any(|db| {
             let keys = self.expire_slice(db, SEARCHED_KEYS).due;
             keys + self.expire_fields_slice(db, SEARCHED_KEYS).due > 0
         });

@@ -2,7 +2,7 @@
 
 use base::UnixMs;
 use store::hash::Visible;
-use store::{Entry, List, Place, Set, Stream, StringRef, Value, Zset};
+use store::{Entry, List, Place, Set, Stream, StringRef, Use, Value, Zset};
 use wire::resp::reply::ErrorReply;
 
 use super::{Class, Keyspace};
@@ -21,7 +21,7 @@ macro_rules! typed {
             }
         }
 
-        #[doc = concat!("Looks at a ", stringify!($variant), ", neither counted nor touched.")]
+        #[doc = concat!("Looks at a ", stringify!($variant), " for a writer: touched, not counted.")]
         #[inline]
         pub fn $peek(&mut self, key: &[u8]) -> Result<Option<$type>, Stop> {
             match self.peek_value(key) {
@@ -61,7 +61,7 @@ impl Keyspace {
         }
     }
 
-    /// Looks at a hash, neither counted nor touched.
+    /// Looks at a hash for a writer: touched, not counted.
     #[inline]
     pub fn peek_hash(&mut self, key: &[u8]) -> Result<Option<Visible<'_>>, Stop> {
         let now = self.expiry_now();
@@ -81,11 +81,7 @@ impl Keyspace {
             self.notify(Class::KeyMiss, "keymiss", key);
             return None;
         }
-        let entry = if self.no_touch {
-            self.store.db(db).get_at(place, key)
-        } else {
-            self.store.touch_at(db, place, key)
-        };
+        let entry = self.store.touch(db, place, key, Use::Read);
         match entry {
             Some(_) => self.tally.hits += 1,
             None => {
@@ -96,7 +92,7 @@ impl Keyspace {
         entry.map(Entry::value)
     }
 
-    /// Looks at a value of any type, neither counted nor touched.
+    /// Looks at a value of any type for a writer: touched, not counted.
     #[inline]
     pub fn peek_value(&mut self, key: &[u8]) -> Option<Value<'_>> {
         self.peek_entry(key).map(Entry::value)
@@ -108,9 +104,25 @@ impl Keyspace {
         self.visible(self.db, key).map(Entry::value)
     }
 
-    /// The whole entry with its expiry and clock, neither counted nor touched.
+    /// The whole entry for a writer: touched, not counted.
     #[inline]
     pub fn peek_entry(&mut self, key: &[u8]) -> Option<&Entry> {
+        self.peek_entry_in(self.db, key)
+    }
+
+    /// The same in another database (COPY, MOVE).
+    #[inline]
+    pub fn peek_entry_in(&mut self, db: u16, key: &[u8]) -> Option<&Entry> {
+        let place = self.place(key);
+        if self.is_visible(db, place, key) {
+            self.store.touch(db, place, key, Use::Look)
+        } else {
+            None
+        }
+    }
+
+    /// The whole entry with its clock, neither counted nor touched (OBJECT, MEMORY USAGE).
+    pub fn inspect(&mut self, key: &[u8]) -> Option<&Entry> {
         let (db, place) = (self.db, self.place(key));
         if self.is_visible(db, place, key) { self.store.db(db).get_at(place, key) } else { None }
     }
@@ -132,13 +144,7 @@ impl Keyspace {
         entry
     }
 
-    /// Whether the key is there in another database (COPY, MOVE): neither counted nor touched.
-    pub fn exists_in(&mut self, db: u16, key: &[u8]) -> bool {
-        let place = self.place(key);
-        self.is_visible(db, place, key) && self.store.db(db).get_at(place, key).is_some()
-    }
-
-    /// The expiry of a key that is there; neither counted nor touched.
+    /// The expiry of a key that is there, for a writer: touched, not counted.
     pub fn peek_expiry(&mut self, key: &[u8]) -> Option<Option<UnixMs>> {
         self.peek_entry(key).map(Entry::expiry)
     }
@@ -160,9 +166,7 @@ impl Keyspace {
     /// When the key or one of its fields expires first. That time may be over.
     pub(crate) fn first_deadline(&self, db: u16, key: &[u8]) -> Option<UnixMs> {
         let entry = self.store.db(db).get(key)?;
-        let of_field =
-            if let Value::Hash(hash) = entry.value() { hash.first_deadline() } else { None };
-        entry.expiry().into_iter().chain(of_field).min()
+        entry.expiry().into_iter().chain(entry.first_field_deadline()).min()
     }
 
     /// Whether the key is there, but due.

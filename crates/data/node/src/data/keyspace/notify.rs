@@ -329,7 +329,7 @@ impl Keyspace {
         let was_there = if leaves_nothing && !self.is_global() {
             self.store.db(self.db).get(key).is_some()
         } else {
-            self.peek_entry(key).is_some()
+            self.inspect(key).is_some()
         };
         self.notices.replaced = self.kind_for_events(self.db, key);
         if was_there {

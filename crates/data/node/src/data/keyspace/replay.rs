@@ -48,6 +48,7 @@ impl Keyspace {
         if self.interest.has_watched() {
             self.note_before(db, effect);
         }
+        self.store.begin_command(true);
         let outcome = self.store.apply(db, effect)?;
         self.tally.changes += 1;
         match effect {

@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use base::{Slot, SlotSet};
+use store::expire::Expiring;
 use store::{ApplyError, Entry};
 use wire::effect::Effect;
 use wire::record::Flags;
@@ -88,24 +89,16 @@ impl Keyspace {
 
     /// Seen keys with a deadline.
     pub(crate) fn count_volatile_seen(&self, db: u16) -> usize {
-        let index = self.store.db(db);
-        self.count_seen_in(db, index.volatile_len(), |at, visit| index.scan_volatile(at, visit))
+        self.count_seen_in(db, Expiring::Keys, self.store.db(db).volatile_len())
     }
 
     /// Seen hashes that have a field with a deadline.
     pub(crate) fn count_volatile_hashes_seen(&self, db: u16) -> usize {
-        let index = self.store.db(db);
-        let total = index.volatile_hashes_len();
-        self.count_seen_in(db, total, |at, visit| index.scan_volatile_hashes(at, visit))
+        self.count_seen_in(db, Expiring::Fields, self.store.db(db).volatile_hashes_len())
     }
 
     /// Seen keys in an index of `total` keys. A long index is not walked: the share of seen keys gives an estimate.
-    fn count_seen_in(
-        &self,
-        db: u16,
-        total: usize,
-        scan: impl Fn(u64, &mut dyn FnMut(&Entry)) -> u64,
-    ) -> usize {
+    fn count_seen_in(&self, db: u16, which: Expiring, total: usize) -> usize {
         let (seen, all) = (self.count_seen(db), self.store.db(db).len());
         if seen == all {
             return total;
@@ -113,13 +106,7 @@ impl Keyspace {
         if total > COUNTED_MAX {
             return total * seen / all;
         }
-        let (mut count, mut cursor) = (0, 0);
-        loop {
-            cursor = scan(cursor, &mut |entry| count += usize::from(self.serves(entry.key())));
-            if cursor == 0 {
-                return count;
-            }
-        }
+        self.store.db(db).iter_expiring(which).filter(|entry| self.serves(entry.key())).count()
     }
 
     /// As [`store::Db::scan`], of the keys that clients see.

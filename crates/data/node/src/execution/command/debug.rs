@@ -275,7 +275,7 @@ fn populate(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let size = if args.len() > 4 { usize::try_from(positive(4)?).unwrap_or(usize::MAX) } else { 0 };
     for number in 0..count {
         let key = [prefix, format!(":{number}").as_bytes()].concat();
-        if cx.command.keys.peek_value(&key).is_none() {
+        if cx.command.keys.inspect(&key).is_none() {
             let mut value = format!("value:{number}").into_bytes();
             if size > 0 {
                 value.resize(size.min(POPULATE_BYTES_MAX), 0);

@@ -220,7 +220,7 @@ fn tell(
     let own;
     let mut words = args.from(0);
     if !is_read_by_all(args.key(3)) {
-        let Some(entry) = keys.peek_entry(args.key(1)) else { return };
+        let Some(entry) = keys.inspect(args.key(1)) else { return };
         own = encode::dump_for_old(entry.value(), times);
         if !is_read_by_all(&own) {
             return;

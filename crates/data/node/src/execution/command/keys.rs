@@ -45,6 +45,8 @@ fn exists(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 fn touch(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
+    // Also under CLIENT NO-TOUCH.
+    cx.keys.store_mut().begin_command(true);
     let count = args.iter_from(1).filter(|key| cx.keys.value(key).is_some()).count();
     cx.reply.count(count);
     Ok(())
@@ -112,8 +114,8 @@ fn copy(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if from == to && to_db == cx.keys.db() {
         return Err(SAME_OBJECT.into());
     }
-    let is_copied =
-        cx.keys.value(from).is_some() && (!cx.keys.exists_in(to_db, to) || is_replacing);
+    let is_copied = cx.keys.value(from).is_some()
+        && (cx.keys.peek_entry_in(to_db, to).is_none() || is_replacing);
     if is_copied {
         let old = cx.keys.kind_for_events(to_db, to);
         cx.keys.transfer(Effect::Copy { from, to_db, to })?;
@@ -130,7 +132,7 @@ fn move_key(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if to_db == cx.keys.db() {
         return Err(SAME_OBJECT.into());
     }
-    let is_moved = cx.keys.peek_entry(key).is_some() && !cx.keys.exists_in(to_db, key);
+    let is_moved = cx.keys.peek_entry(key).is_some() && cx.keys.peek_entry_in(to_db, key).is_none();
     if is_moved {
         cx.keys.transfer(Effect::Move { key, to_db })?;
         cx.keys.notify(Class::Generic, "move_from", key);

@@ -28,7 +28,7 @@ fn usage(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         samples = usize::try_from(args.int(at + 1)?).map_err(|_| ErrorReply::SYNTAX)?;
     }
     let (key, db) = (args.key(2), cx.keys.db());
-    let is_there = cx.keys.peek_value(key).is_some();
+    let is_there = cx.keys.inspect(key).is_some();
     let bytes = is_there.then(|| cx.keys.store().db(db).memory_usage(key, samples)).flatten();
     match bytes {
         Some(bytes) => cx.reply.count(bytes),

@@ -24,7 +24,7 @@ const NO_IDLE_TIME: ErrorReply = ErrorReply::new(
 );
 
 fn encoding(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    match cx.keys.peek_value(args.key(2)) {
+    match cx.keys.inspect(args.key(2)).map(Entry::value) {
         Some(value) => cx.reply.bulk(encoding_in(cx.reply.version(), value).as_bytes()),
         None => cx.reply.null(),
     }
@@ -46,7 +46,7 @@ fn encoding_in(version: RedisVersion, value: Value<'_>) -> &'static str {
 }
 
 fn freq(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    let Some(clock) = cx.keys.peek_entry(args.key(2)).map(Entry::clock) else {
+    let Some(clock) = cx.keys.inspect(args.key(2)).map(Entry::clock) else {
         cx.reply.null();
         return Ok(());
     };
@@ -59,7 +59,7 @@ fn freq(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 fn idletime(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    let Some(clock) = cx.keys.peek_entry(args.key(2)).map(Entry::clock) else {
+    let Some(clock) = cx.keys.inspect(args.key(2)).map(Entry::clock) else {
         cx.reply.null();
         return Ok(());
     };
@@ -83,7 +83,7 @@ fn refcount(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let may_share = settings.maxmemory == 0
         || !(settings.maxmemory_policy.is_lru() || settings.maxmemory_policy.is_lfu());
     let cx = &mut cx.command;
-    let Some(entry) = cx.keys.peek_entry(args.key(2)) else {
+    let Some(entry) = cx.keys.inspect(args.key(2)) else {
         cx.reply.null();
         return Ok(());
     };

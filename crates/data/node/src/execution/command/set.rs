@@ -94,6 +94,8 @@ fn smembers(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 fn smove(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (source, target, member) = (args.key(1), args.key(2), args.key(3));
     let Some(set) = cx.keys.peek_set(source)? else {
+        // A use of the target, whatever its type.
+        cx.keys.peek_entry(target);
         cx.reply.integer(0);
         return Ok(());
     };

@@ -641,18 +641,12 @@ const TTL_SAMPLES: usize = 16;
 
 fn mean_ttl_ms(store: &Store, db: u16, now_ms: u64) -> u64 {
     let (mut sum, mut count) = (0u64, 0u64);
-    let mut cursor = 0;
-    loop {
-        cursor = store.db(db).scan_volatile(cursor, |entry| {
-            if let Some(expiry) = entry.expiry() {
-                sum = sum.saturating_add(expiry.0.saturating_sub(now_ms));
-                count += 1;
-            }
-        });
-        if cursor == 0 || count >= TTL_SAMPLES as u64 {
-            return sum / count.max(1);
-        }
-    }
+    // The same keys each time, so that the mean does not jump.
+    store.db(db).sample_volatile(&mut store::Rng::new(0), TTL_SAMPLES, |entry| {
+        sum = sum.saturating_add(entry.expiry().map_or(0, |at| at.0.saturating_sub(now_ms)));
+        count += 1;
+    });
+    sum / count.max(1)
 }
 
 #[cfg(test)]

@@ -537,6 +537,12 @@ impl<T> Buckets<T> {
         Chain { bucket, hits: bucket.occupied() }
     }
 
+    /// The items of chain `index` that have this tag.
+    pub(super) fn tagged(&self, index: u32, tag: u8) -> impl Iterator<Item = &T> {
+        std::iter::successors(Some(self.bucket(index)), |bucket| bucket.next())
+            .flat_map(move |bucket| bucket.candidates(tag).map(|cell| bucket.item(cell)))
+    }
+
     /// Calls `visit` for every item of chain `index`. The visitor must not change an item's key.
     pub(super) fn visit_mut(&mut self, index: u32, mut visit: impl FnMut(&mut T)) {
         let mut next = Some(self.bucket_mut(index));

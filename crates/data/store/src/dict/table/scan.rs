@@ -1,5 +1,6 @@
 //! Ways through a whole table: scan by cursor, iteration, random items.
 
+use super::buckets::tag_of;
 use super::{Item, Order, POSITION_BITS, Table, start_of};
 use crate::defrag::{Cursor, Mover};
 use crate::dict::PackedBox;
@@ -103,6 +104,26 @@ impl<T: Item> Table<T> {
         home.into_iter()
             .flat_map(|(buckets, index)| buckets.chain(index))
             .filter(move |item| self.cursor_of(item.hash()) == cursor)
+    }
+
+    /// The items that have the tag of this hash, and lie in its bucket.
+    pub(crate) fn candidates(&self, hash: u64) -> impl Iterator<Item = &T> {
+        let home = (!self.is_empty()).then(|| self.home(self.order.position_of(hash)));
+        home.into_iter().flat_map(move |(buckets, index)| buckets.tagged(index, tag_of(hash)))
+    }
+
+    /// Whether two hashes select the same bucket.
+    pub(crate) fn is_same_bucket(&self, one: u64, other: u64) -> bool {
+        let [one, other] = [one, other].map(|hash| self.home(self.order.position_of(hash)));
+        std::ptr::eq(one.0, other.0) && one.1 == other.1
+    }
+
+    /// Hands all items over.
+    pub(crate) fn drain(mut self, mut take: impl FnMut(T)) {
+        self.step(u32::MAX);
+        for index in self.buckets.existing() {
+            self.buckets.drain(index, &mut take);
+        }
     }
 
     /// All items, in no order that means anything.

@@ -289,7 +289,7 @@ pub(super) fn xadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 pub(super) fn xtrim(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let options = Options::parse(cx, args, false)?;
-    cx.keys.settle(key);
+    cx.keys.peek_stream(key)?;
     let removed = match options.trimming {
         Some(trimming) => {
             delete::trim(cx.keys, key, trimming, options.references.unwrap_or_default())?

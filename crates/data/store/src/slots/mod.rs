@@ -1,25 +1,36 @@
 //! The keys of one database, slot by slot.
 //!
 //! ```text
-//!   Slots ── 256 groups, made when first needed ── 64 tables each ── Table<Entry>
-//!   scan cursor  ┌ slot: 14 bits ┬ position in the slot's table: 48 bits ┐  below 2^62, so it fits an i64
+//!   Slots ── 256 groups of 64 slots ──┬─ few keys:  one Table<Entry> for all of them
+//!                                     └─ many keys: one Table<Entry> for each slot
+//!   scan cursor  ┌ slot: 14 bits ┬ position of the key's hash: 48 bits ┐  below 2^62, so it fits an i64
 //! ```
+//!
+//! A table costs 96 bytes from its first key on. Shared tables keep a small database small, and a look-up is the same in both.
 //!
 //! Invariants
 //! - A group exists exactly if it has a key; `keys` counts are exact. So a database without keys costs nothing,
 //!   and every walk over slots skips what is empty in steps of 64.
+//! - A cursor means the same whether or not slots share a table.
+
+mod scan;
 
 use base::{Grouping, Slot, SlotSet};
+pub(crate) use scan::CURSOR_END;
 
 use crate::Rng;
-use crate::defrag::Mover;
-use crate::dict::{Entry, Table, hash_of, prefetch_line};
+use crate::dict::{Entry, Item as _, Table, hash_of, prefetch_line};
 use crate::memory::heap;
 use crate::pick::extrapolate;
 
 const GROUP_SLOTS: usize = 64;
 const GROUPS: usize = Slot::COUNT / GROUP_SLOTS;
-const POSITION_BITS: u32 = Slot::CURSOR_SHIFT;
+/// A group with more keys gets a table for each slot. Finding the keys of one slot in a shared table takes a look at each key.
+const SHARED_KEYS_MAX: usize = 128;
+/// The slots of a group share a table again when so few keys are left.
+const SHARED_KEYS_AGAIN: usize = 32;
+/// The bits of a hash that an [`Id`] has no room for: the lowest bits of the position, and those between position and tag.
+const UNKNOWN_BITS: u64 = 0x3f_ff00;
 /// Entries, and elements of each, by which the memory of all is judged.
 const ENTRIES_SAMPLED: usize = 64;
 pub(crate) const ELEMENTS_SAMPLED: usize = 5;
@@ -38,12 +49,15 @@ impl Place {
         Place { slot: Slot::of(key), hash: hash_of(key) }
     }
 
-    /// Slot and position in one number, of which several keys may share one, though hardly ever.
     #[inline]
-    pub(crate) fn id(self) -> u64 {
-        (u64::from(self.slot.get()) << POSITION_BITS) | (self.hash >> (64 - POSITION_BITS))
+    pub(crate) fn id(self) -> Id {
+        Id(self.hash & !UNKNOWN_BITS | u64::from(self.slot.get()) << 8)
     }
 }
+
+/// A [`Place`] in 8 bytes: the slot takes the place of 14 bits of the hash. Two keys may share an id, though hardly ever.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Id(pub(crate) u64);
 
 #[derive(Debug, Default)]
 pub(crate) struct Slots {
@@ -61,22 +75,73 @@ pub(crate) struct Slots {
 #[derive(Debug)]
 struct Group {
     keys: usize,
-    tables: Box<Tables>,
+    /// One table, or [`GROUP_SLOTS`] of them: exactly a size class of jemalloc, and no head lies in two cache lines.
+    tables: Box<[Table<Entry>]>,
 }
 
-/// Exactly a size class of jemalloc, and no head lies in two cache lines.
-type Tables = [Table<Entry>; GROUP_SLOTS];
-
 impl Group {
-    /// The tables whose bits are set in `word`.
-    fn tables_in(&self, word: u64) -> impl Iterator<Item = &Table<Entry>> {
-        let tables = self.tables.iter().enumerate();
-        tables.filter(move |(at, _)| word >> *at & 1 == 1).map(|(_, table)| table)
+    fn new(tables: usize) -> Group {
+        Group { keys: 0, tables: std::iter::repeat_with(Table::new).take(tables).collect() }
     }
 
-    fn len_in(&self, word: u64) -> usize {
-        if word == u64::MAX { self.keys } else { self.tables_in(word).map(Table::len).sum() }
+    fn is_shared(&self) -> bool {
+        self.tables.len() == 1
     }
+
+    #[inline]
+    fn table(&self, slot: Slot) -> Option<&Table<Entry>> {
+        self.tables.get(slot.index() & self.tables.len().wrapping_sub(1))
+    }
+
+    #[inline]
+    fn table_mut(&mut self, slot: Slot) -> Option<&mut Table<Entry>> {
+        self.tables.get_mut(slot.index() & self.tables.len().wrapping_sub(1))
+    }
+
+    /// The entries of the slots whose bits are set in `word`.
+    fn iter_in<'g>(&'g self, word: u64, grouping: &'g Grouping) -> impl Iterator<Item = &'g Entry> {
+        let has = move |slot: usize| word >> (slot % GROUP_SLOTS) & 1 == 1;
+        let is_mixed = self.is_shared() && word != u64::MAX;
+        let tables = self.tables.iter().enumerate();
+        tables
+            .filter(move |(at, table)| !table.is_empty() && (is_mixed || has(*at)))
+            .flat_map(|(_, table)| table.iter())
+            .filter(move |entry| !is_mixed || has(grouping.slot_of(entry.key()).index()))
+    }
+
+    fn len_in(&self, word: u64, grouping: &Grouping) -> usize {
+        if word == u64::MAX {
+            self.keys
+        } else if self.is_shared() {
+            self.iter_in(word, grouping).count()
+        } else {
+            (0..).zip(&self.tables).map(|(at, table)| (word >> at & 1) as usize * table.len()).sum()
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        size_of_val(&*self.tables) + self.tables.iter().map(Table::bytes).sum::<usize>()
+    }
+
+    /// Moves the entries into so many tables, and updates the running sum of bytes.
+    #[cold]
+    fn rebuild(&mut self, tables: usize, grouping: &Grouping, sum: &mut usize) {
+        *sum -= self.bytes();
+        for table in std::mem::replace(&mut self.tables, Group::new(tables).tables) {
+            table.drain(|entry| {
+                let table = self.table_mut(grouping.slot_of(entry.key()));
+                table.expect("a group has a table").insert_new(entry.hash(), entry);
+            });
+        }
+        *sum += self.bytes();
+    }
+}
+
+/// Where a random draw has landed.
+enum Drawn<'s> {
+    /// All its entries qualify.
+    Table(&'s Table<Entry>),
+    Entry(&'s Entry),
 }
 
 impl Slots {
@@ -96,9 +161,26 @@ impl Slots {
     }
 
     #[inline]
+    fn group(&self, slot: Slot) -> Option<&Group> {
+        self.groups.get(slot.index() / GROUP_SLOTS)?.as_ref()
+    }
+
+    /// The table that has the keys of a slot, and maybe those of other slots.
+    #[inline]
     pub(crate) fn table(&self, slot: Slot) -> Option<&Table<Entry>> {
-        let group = self.groups.get(slot.index() / GROUP_SLOTS)?.as_ref()?;
-        Some(&group.tables[slot.index() % GROUP_SLOTS])
+        self.group(slot)?.table(slot)
+    }
+
+    pub(crate) fn slot_len(&self, slot: Slot) -> usize {
+        match self.group(slot) {
+            Some(group) if group.is_shared() => self.slot_iter(slot).count(),
+            _ => self.table(slot).map_or(0, Table::len),
+        }
+    }
+
+    pub(crate) fn slot_iter(&self, slot: Slot) -> impl Iterator<Item = &Entry> {
+        let word = 1 << (slot.index() % GROUP_SLOTS);
+        self.group(slot).into_iter().flat_map(move |group| group.iter_in(word, &self.grouping))
     }
 
     /// Loads the head of a slot's table, which says where its buckets are.
@@ -111,8 +193,7 @@ impl Slots {
 
     #[inline]
     fn table_mut(&mut self, slot: Slot) -> Option<&mut Table<Entry>> {
-        let group = self.groups.get_mut(slot.index() / GROUP_SLOTS)?.as_mut()?;
-        Some(&mut group.tables[slot.index() % GROUP_SLOTS])
+        self.groups.get_mut(slot.index() / GROUP_SLOTS)?.as_mut()?.table_mut(slot)
     }
 
     #[inline]
@@ -123,6 +204,21 @@ impl Slots {
     #[inline]
     pub(crate) fn find_mut(&mut self, place: Place, key: &[u8]) -> Option<&mut Entry> {
         self.table_mut(place.slot)?.find_mut(place.hash, key)
+    }
+
+    /// The entries that have this id: one, as a rule.
+    pub(crate) fn with_id(&self, Id(id): Id) -> impl Iterator<Item = &Entry> {
+        let slot = Slot::new(((id & UNKNOWN_BITS) >> 8) as u16).expect("a slot has 14 bits");
+        // The unknown bits may decide between two buckets.
+        let (lowest, highest) = (id & !UNKNOWN_BITS, id | UNKNOWN_BITS);
+        self.table(slot)
+            .into_iter()
+            .filter(|table| !table.is_empty())
+            .flat_map(move |table| {
+                let next = (!table.is_same_bucket(lowest, highest)).then_some(highest);
+                [lowest].into_iter().chain(next).flat_map(|hash| table.candidates(hash))
+            })
+            .filter(move |entry| entry.hash() & !UNKNOWN_BITS == lowest)
     }
 
     /// The entry whose key has this place, for a caller that has not kept the key.
@@ -150,13 +246,18 @@ impl Slots {
         if self.groups.is_empty() {
             self.groups.resize_with(GROUPS, || None);
         }
+        let is_large = self.share * GROUP_SLOTS > SHARED_KEYS_MAX;
         let group = self.groups[place.slot.index() / GROUP_SLOTS].get_or_insert_with(|| {
-            self.group_bytes += size_of::<Tables>();
-            Group { keys: 0, tables: Box::new(std::array::from_fn(|_| Table::new())) }
+            let group = Group::new(if is_large { GROUP_SLOTS } else { 1 });
+            self.group_bytes += group.bytes();
+            group
         });
-        let table = &mut group.tables[place.slot.index() % GROUP_SLOTS];
+        if group.keys == SHARED_KEYS_MAX && group.is_shared() {
+            group.rebuild(GROUP_SLOTS, &self.grouping, &mut self.group_bytes);
+        }
+        let table = group.table_mut(place.slot).expect("a group has a table");
         self.group_bytes -= table.bytes();
-        if self.share > 0 && table.is_empty() {
+        if is_large && table.is_empty() {
             *table = Table::fitting(self.share);
         }
         table.insert_new(place.hash, entry);
@@ -166,16 +267,18 @@ impl Slots {
     }
 
     pub(crate) fn remove(&mut self, place: Place, key: &[u8]) -> Option<Entry> {
-        let group = self.groups.get_mut(place.slot.index() / GROUP_SLOTS)?;
-        let inside = group.as_mut()?;
-        let table = &mut inside.tables[place.slot.index() % GROUP_SLOTS];
+        let seat = self.groups.get_mut(place.slot.index() / GROUP_SLOTS)?;
+        let group = seat.as_mut()?;
+        let table = group.table_mut(place.slot)?;
         let before = table.bytes();
         let entry = table.remove(place.hash, key)?;
         self.group_bytes = self.group_bytes - before + table.bytes();
-        inside.keys -= 1;
-        if inside.keys == 0 {
-            *group = None;
-            self.group_bytes -= size_of::<Tables>();
+        group.keys -= 1;
+        if group.keys == 0 {
+            self.group_bytes -= group.bytes();
+            *seat = None;
+        } else if group.keys <= SHARED_KEYS_AGAIN && !group.is_shared() {
+            group.rebuild(1, &self.grouping, &mut self.group_bytes);
         }
         self.keys -= 1;
         Some(entry)
@@ -184,92 +287,6 @@ impl Slots {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Entry> {
         let tables = self.groups.iter().flatten().flat_map(|group| &*group.tables);
         tables.filter(|table| !table.is_empty()).flat_map(Table::iter)
-    }
-
-    /// The first slot from `slot` on whose table is not empty.
-    fn next_filled(&self, slot: usize) -> Option<Slot> {
-        let mut slot = slot;
-        while slot < Slot::COUNT {
-            match self.groups.get(slot / GROUP_SLOTS)? {
-                None => slot = (slot / GROUP_SLOTS + 1) * GROUP_SLOTS,
-                Some(group) if group.tables[slot % GROUP_SLOTS].is_empty() => slot += 1,
-                Some(_) => return slot_at(slot),
-            }
-        }
-        None
-    }
-
-    /// Visits the keys of one bucket from `cursor` on and returns the next cursor, 0 at the end.
-    pub(crate) fn scan(&self, cursor: u64, visit: impl FnMut(&Entry)) -> u64 {
-        let Some((slot, position)) = self.resume(cursor) else { return 0 };
-        let next = self.table(slot).map_or(0, |table| table.scan(position, visit));
-        self.next_cursor(slot, next)
-    }
-
-    /// As [`scan`](Self::scan), from the result of [`resume_in`](Self::resume_in), for visitors that change flags of the entries.
-    pub(crate) fn scan_mut(
-        &mut self,
-        slot: Slot,
-        position: u64,
-        visit: impl FnMut(&mut Entry),
-    ) -> u64 {
-        let next = self.table_mut(slot).map_or(0, |table| table.scan_mut(position, visit));
-        self.next_cursor(slot, next)
-    }
-
-    /// As [`scan_mut`](Self::scan_mut), and defragments the tables on its way.
-    pub(crate) fn defrag<'m>(
-        &mut self,
-        cursor: u64,
-        mover: &mut Mover<'m>,
-        visit: impl FnMut(&mut Entry, &mut Mover<'m>),
-    ) -> u64 {
-        let Some((slot, position)) = self.resume(cursor) else { return 0 };
-        let next = self.table_mut(slot).map_or(0, |table| table.defrag(position, mover, visit));
-        self.next_cursor(slot, next)
-    }
-
-    /// As [`scan`](Self::scan), in these slots only.
-    pub(crate) fn scan_in(&self, slots: &SlotSet, cursor: u64, visit: impl FnMut(&Entry)) -> u64 {
-        let Some((slot, position)) = self.resume_in(slots, cursor) else { return 0 };
-        let next = self.table(slot).map_or(0, |table| table.scan(position, visit));
-        self.next_cursor(slot, next)
-    }
-
-    /// As [`resume`](Self::resume), in these slots only.
-    pub(crate) fn resume_in(&self, slots: &SlotSet, mut cursor: u64) -> Option<(Slot, u64)> {
-        loop {
-            let (slot, position) = self.resume(cursor)?;
-            if slots.contains(slot) {
-                return Some((slot, position));
-            }
-            cursor = slots.first_member(slot)?.cursor();
-        }
-    }
-
-    /// As [`scan`](Self::scan), up to where slot `end` begins.
-    pub(crate) fn scan_before(&self, end: Slot, cursor: u64, visit: impl FnMut(&Entry)) -> u64 {
-        if self.resume(cursor).is_none_or(|(slot, _)| slot >= end) {
-            return 0;
-        }
-        let next = self.scan(cursor, visit);
-        if next < end.cursor() { next } else { 0 }
-    }
-
-    /// The slot and position to look at for a cursor: those of the cursor, or the next filled slot.
-    fn resume(&self, cursor: u64) -> Option<(Slot, u64)> {
-        let wanted = usize::try_from(cursor >> POSITION_BITS).ok()?;
-        let slot = self.next_filled(wanted)?;
-        let position = cursor & ((1 << POSITION_BITS) - 1);
-        Some((slot, if slot.index() == wanted { position } else { 0 }))
-    }
-
-    fn next_cursor(&self, slot: Slot, position: u64) -> u64 {
-        let next = match position {
-            0 => self.next_filled(slot.index() + 1).map(|slot| (slot, 0)),
-            position => Some((slot, position)),
-        };
-        next.map_or(0, |(slot, position)| (u64::from(slot.get()) << POSITION_BITS) | position)
     }
 
     /// The groups that have some of these slots (`None`: all), each with the bits of those slots.
@@ -282,33 +299,35 @@ impl Slots {
 
     /// Keys in these slots; `None`: all.
     pub(crate) fn len_in(&self, slots: Option<&SlotSet>) -> usize {
-        match slots {
-            None => self.keys,
-            slots => self.groups_in(slots).map(|(word, group)| group.len_in(word)).sum(),
+        if slots.is_none() {
+            return self.keys;
         }
+        self.groups_in(slots).map(|(word, group)| group.len_in(word, &self.grouping)).sum()
     }
 
     pub(crate) fn iter_in(&self, slots: &SlotSet) -> impl Iterator<Item = &Entry> {
-        let tables = self.groups_in(Some(slots)).flat_map(|(word, group)| group.tables_in(word));
-        tables.filter(|table| !table.is_empty()).flat_map(Table::iter)
+        self.groups_in(Some(slots)).flat_map(|(word, group)| group.iter_in(word, &self.grouping))
     }
 
-    /// A table, each with a chance by its length.
-    fn random_table(&self, slots: Option<&SlotSet>, rng: &mut Rng) -> Option<&Table<Entry>> {
+    /// Draws among the keys of these slots, each with the same chance.
+    fn draw(&self, slots: Option<&SlotSet>, rng: &mut Rng) -> Option<Drawn<'_>> {
         let keys = self.len_in(slots);
         if keys == 0 {
             return None;
         }
         let mut left = rng.index(keys);
         for (word, group) in self.groups_in(slots) {
-            let keys = group.len_in(word);
+            let keys = group.len_in(word, &self.grouping);
             if left >= keys {
                 left -= keys;
                 continue;
             }
-            for table in group.tables_in(word) {
+            if group.is_shared() && word != u64::MAX {
+                return group.iter_in(word, &self.grouping).nth(left).map(Drawn::Entry);
+            }
+            for (_, table) in (0..).zip(&group.tables).filter(|(at, _)| word >> at & 1 == 1) {
                 if left < table.len() {
-                    return Some(table);
+                    return Some(Drawn::Table(table));
                 }
                 left -= table.len();
             }
@@ -318,7 +337,10 @@ impl Slots {
 
     /// A random entry of these slots (`None`: of all), each with the same chance.
     pub(crate) fn random(&self, slots: Option<&SlotSet>, rng: &mut Rng) -> Option<&Entry> {
-        self.random_table(slots, rng)?.random(rng)
+        match self.draw(slots, rng)? {
+            Drawn::Table(table) => table.random(rng),
+            Drawn::Entry(entry) => Some(entry),
+        }
     }
 
     /// Visits up to `count` entries from random places in these slots (`None`: in all); one may come twice.
@@ -330,14 +352,16 @@ impl Slots {
         mut visit: impl FnMut(&'s Entry),
     ) {
         let mut left = count;
-        for _ in 0..count {
-            let Some(table) = self.random_table(slots, rng) else { return };
-            table.sample(rng, left, |entry| {
+        while left > 0 {
+            let wanted = left;
+            let mut take = |entry| {
                 visit(entry);
                 left -= 1;
-            });
-            if left == 0 {
-                return;
+            };
+            match self.draw(slots, rng) {
+                None => return,
+                Some(Drawn::Table(table)) => table.sample(rng, wanted, take),
+                Some(Drawn::Entry(entry)) => take(entry),
             }
         }
     }
@@ -366,10 +390,6 @@ impl Slots {
     }
 }
 
-fn slot_at(index: usize) -> Option<Slot> {
-    u16::try_from(index).ok().and_then(Slot::new)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -385,9 +405,10 @@ mod tests {
                 slots.insert_new(place, Entry::new(&key, None, Body::Int(0)));
             }
             slots.step_group(place.slot.index() / GROUP_SLOTS, 1);
-            let groups = || slots.groups.iter().flatten();
-            let tables: usize = groups().flat_map(|group| &*group.tables).map(Table::bytes).sum();
-            assert_eq!(slots.group_bytes, tables + groups().count() * size_of::<Tables>());
+            assert_eq!(
+                slots.group_bytes,
+                slots.groups.iter().flatten().map(Group::bytes).sum::<usize>()
+            );
         }
         assert_eq!(slots.group_bytes, 0);
     }
