@@ -125,7 +125,10 @@ pub(super) async fn plan(
 /// Gives the archive time, so that the timeline that ends now can be restored up to its last writes.
 pub(super) async fn until_replaceable(runner: &Runner) {
     let archived = until_archived(runner, &Target::Newest, runner.operation.begun);
-    _ = tokio::time::timeout(REPLACED_MAX, archived).await;
+    let shards =
+        runner.controller.with(|state, _, _| Some(runner.instance(state).ok()?.shards.len()));
+    let cut = Duration::from_millis(backups::cut_ms(shards.ok().flatten().unwrap_or(1)));
+    _ = tokio::time::timeout(REPLACED_MAX + cut, archived).await;
 }
 
 /// Finds the data that the request refers to. Also returns warnings for the user.

@@ -18,7 +18,7 @@ use crate::state::{Instance, Shard, State};
 const ANSWERS_IN_FLIGHT: u32 = 3;
 
 /// The time that the masters usually need to write a cut after a write, ms. A restore ends at a cut.
-fn cut_ms(shards_count: usize) -> u64 {
+pub fn cut_ms(shards_count: usize) -> u64 {
     if shards_count > 1 { cuts::interval_ms_max(shards_count) * 5 / 2 } else { 0 }
 }
 

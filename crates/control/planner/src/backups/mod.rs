@@ -32,7 +32,7 @@ pub use concerns::status;
 pub(crate) use concerns::{Topic, topics};
 pub(crate) use cut::holds_shards;
 pub use due::{id_now, is_made, trouble, why_unarchived};
-pub use last_writes::{Archiving, LastWrites};
+pub use last_writes::{Archiving, LastWrites, cut_ms};
 pub use leaving::{leaving_with, stores_on_hosts};
 pub use policy::{changed, check_store};
 pub use schedule::Schedule;
