@@ -228,6 +228,9 @@ pub(crate) struct Up {
     pub(crate) new_cluster: bool,
     #[command(flatten)]
     pub(crate) shape: ShapeArgs,
+    /// Keep the data in memory alone, as a cache: no log on disk, and no backups. See `pollux help cache`
+    #[arg(long, conflicts_with = "regions")]
+    pub(crate) no_disk: bool,
     /// Password of the default user. Without one, only clients on this machine can connect. Safer: the first line of a file, with
     /// --requirepass-file FILE, or the variable POLLUX_REQUIREPASS
     #[arg(long, value_name = "PASSWORD", value_parser = clap::builder::NonEmptyStringValueParser::new())]

@@ -12,8 +12,9 @@ use protocol::parameters::{CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER};
 use crate::edition::model::Conversion;
 use crate::state::{Instance, Rejected, State};
 use Feature::{
-    AutoGroups, Autoscaling, Cache, EditionChange, Import, KeyGroups, Loading, Migration, Regions,
-    ReplicaReads, RestoreInPlace, Scaling, Transactions, Upgrade,
+    AutoGroups, Autoscaling, Backup, BackupPolicy, Cache, EditionChange, Import, KeyGroups,
+    Loading, Migration, NoDisk, Regions, ReplicaReads, RestoreInPlace, Scaling, Transactions,
+    Upgrade,
 };
 use Rule::{Disables, Excludes, Refuses, Works};
 
@@ -37,6 +38,11 @@ pub enum Feature {
     EditionChange,
     Upgrade,
     Autoscaling,
+    NoDisk,
+    /// Scheduled backups, and the archive of the log.
+    BackupPolicy,
+    /// One backup is being made.
+    Backup,
 }
 
 /// How the first feature of a row acts on the second.
@@ -58,6 +64,10 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (Regions, Excludes, Migration, "other regions would write keys that the migration copies"),
     (Scaling, Excludes, EditionChange, "only an instance with one shard can change its edition"),
     (Migration, Excludes, RestoreInPlace, "the migration would copy the restored keys to the source"),
+    (NoDisk, Excludes, Regions, "a region keeps its log on disk until all other regions have it"),
+    (NoDisk, Excludes, Migration, "a restart could lose keys that count as copied"),
+    (NoDisk, Excludes, Import, "the image of the other server is stored on disk"),
+    (NoDisk, Refuses, Backup, "backups are made of the files of a node"),
     (Migration, Refuses, KeyGroups, "keys must stay in their shards while they are copied"),
     (Scaling, Refuses, Regions, "each slot must stay in its shard while it becomes global"),
     (Import, Refuses, Regions, "only the other server may write"),
@@ -67,6 +77,9 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (Loading, Refuses, Regions, "the data is not complete yet"),
     (Loading, Refuses, Migration, "the data is not complete yet"),
     (ReplicaReads, Disables, Cache, "only masters tell proxies when a cached value changes"),
+    (NoDisk, Disables, BackupPolicy, "there is no log to archive. Older backups stay until they expire"),
+    (NoDisk, Works, Scaling, "slots go from memory to memory"),
+    (NoDisk, Works, Upgrade, "a replica takes over with the data. Without a replica, the upgrade needs `--force`, and the data is lost"),
     (Regions, Works, Transactions, "atomic in their own region. Other regions merge the committed writes shard by shard"),
     (Regions, Works, RestoreInPlace, "the region then copies the shared keys from the others again, so it needs `--force` if all keys are shared. `restore --keys` takes all regions back"),
     (Regions, Works, Cache, "another region may show a write before the caches drop the old value"),
@@ -88,7 +101,7 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
 ];
 
 impl Feature {
-    pub const ALL: [Feature; 14] = [
+    pub const ALL: [Feature; 17] = [
         Regions,
         Transactions,
         KeyGroups,
@@ -103,6 +116,9 @@ impl Feature {
         EditionChange,
         Upgrade,
         Autoscaling,
+        NoDisk,
+        BackupPolicy,
+        Backup,
     ];
 
     pub fn name(self) -> &'static str {
@@ -121,6 +137,9 @@ impl Feature {
             EditionChange => "a change of edition",
             Upgrade => "an upgrade",
             Autoscaling => "autoscaling",
+            NoDisk => "`--no-disk`",
+            BackupPolicy => "the backup policy",
+            Backup => "a backup",
         }
     }
 
@@ -155,6 +174,9 @@ impl State {
             }
             Upgrade => self.upgrades.open.is_some(),
             Autoscaling => instance.autoscaling.is_some(),
+            NoDisk => !instance.has_disk(),
+            BackupPolicy => self.backups.get(name).is_none_or(|it| it.policy.is_on()),
+            Backup => self.backups.get(name).is_some_and(|it| it.ordered.is_some()),
         }
     }
 
@@ -219,13 +241,15 @@ impl State {
                 "has key groups".to_owned(),
                 run(format!("instance set {name} --unset keep-together")),
             ),
-            Transactions | AutoGroups | Cache | ReplicaReads => {
+            Transactions | AutoGroups | Cache | ReplicaReads | BackupPolicy => {
                 (format!("has {}", feature.name()), "Unset that first".to_owned())
             }
             Loading | RestoreInPlace => ("is being restored".to_owned(), wait),
             Autoscaling => {
                 ("has autoscaling".to_owned(), run(format!("instance autoscale {name} --off")))
             }
+            NoDisk => ("has no disk".to_owned(), run(format!("instance set {name} --disk"))),
+            Backup => ("is being backed up".to_owned(), wait),
             Scaling => ("is being scaled".to_owned(), wait),
             EditionChange => ("is changing its edition".to_owned(), wait),
             Upgrade => ("is being upgraded".to_owned(), run("upgrade finish".to_owned())),

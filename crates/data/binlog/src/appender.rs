@@ -28,6 +28,7 @@ use crate::history::{History, HistoryError};
 use crate::lead::LeadWriter;
 use crate::log::{Log, Shared, SyncPolicy};
 use crate::progress::Barrier;
+use crate::recover::Recovered;
 use crate::space::Room;
 use crate::tail::{Batch, Times};
 use crate::writer::REST_BYTES_MAX;
@@ -66,6 +67,8 @@ pub struct Appender {
     /// Length of `open`, place and epoch of the newest record, and their times, when the outermost group began.
     before_group: (usize, usize, Epoch, Times),
     published_bytes: u64,
+    /// The newest op that went into a ring. Such ops count as written and durable at once.
+    in_ring: u64,
     /// See [`Appender::limit`]; `u64::MAX`: no limit.
     published_bytes_max: Cell<u64>,
 }
@@ -98,6 +101,7 @@ impl Appender {
             group_first: next,
             before_group: (0, 0, position.epoch, Times::default()),
             published_bytes: 0,
+            in_ring: 0,
             published_bytes_max: Cell::new(u64::MAX),
         }
     }
@@ -214,7 +218,10 @@ impl Appender {
         let records = &mut self.open[self.sealed..];
         let Some(buffer) = self.buffer.as_mut().filter(|_| !records.is_empty()) else { return };
         // While the disk is in trouble nothing is claimed that is not on it.
-        if !self.shared.progress.is_sound() || self.shared.is_writer_late() {
+        if self.shared.ring.is_on()
+            || !self.shared.progress.is_sound()
+            || self.shared.is_writer_late()
+        {
             return;
         }
         record::seal(records);
@@ -228,8 +235,11 @@ impl Appender {
         self.unsealed_first = self.next;
     }
 
-    /// The newest op that the death of this process cannot take.
+    /// The newest op that the death of this process cannot take. A ring promises nothing, so no reply waits for a ring.
     pub fn kept(&self) -> u64 {
+        if self.shared.ring.is_on() {
+            return self.next.get() - 1;
+        }
         let written = self.written();
         let kept = self.buffer.as_ref().map_or(written, |buffer| buffer.kept(written));
         // Whether the buffer counts matters only when it has more than the segments.
@@ -285,6 +295,9 @@ impl Appender {
         self.published_bytes += batch.bytes().len() as u64;
         let last = batch.last().get();
         self.shared.tail.publish(Arc::new(batch));
+        if self.shared.ring.is_on() {
+            self.in_ring = last;
+        }
         if self.unwritten_bytes() >= REST_BYTES_MAX || self.kept() < last {
             self.shared.tail.urge(last);
         }
@@ -330,17 +343,20 @@ impl Appender {
 
     /// Newest OpID handed to the operating system.
     pub fn written(&self) -> u64 {
-        self.shared.progress.reached(Barrier::Written)
+        self.shared.progress.reached(Barrier::Written).max(self.in_ring)
     }
 
     /// Newest OpID that is fsynced.
     pub fn durable(&self) -> u64 {
-        self.shared.progress.reached(Barrier::Durable)
+        self.shared.progress.reached(Barrier::Durable).max(self.in_ring)
     }
 
     /// Asks for one call of the waker when `barrier` reaches `opid`; true when it already has (no call
     /// will come). One wish per barrier: a later one replaces it.
     pub fn wake_when(&self, barrier: Barrier, opid: u64) -> bool {
+        if opid <= self.in_ring {
+            return true;
+        }
         self.shared.tail.urge(opid);
         self.shared.progress.wake_when(barrier, opid)
     }
@@ -359,7 +375,7 @@ impl Appender {
     /// Keeps the [lead](crate::read_lead) beside the log, without waiting. Call this regularly: during a write, a newer
     /// lead is only noted. The next call writes the newer lead, and so does the end of the log.
     pub fn keep_lead(&self, lead_ms: i64) {
-        if !self.shared.options.is_volatile {
+        if !self.shared.ring.is_on() {
             self.lead.borrow_mut().keep(lead_ms);
         }
     }
@@ -386,8 +402,9 @@ impl Appender {
         self.drop_buffer();
         let manifest = self.shared.manifest.current().clone();
         let (path, disk) = (self.shared.path.clone(), Arc::clone(&self.shared.disk));
-        if self.shared.options.is_volatile {
-            return Ok(Directory::resume_volatile(path, disk, lock, manifest, end));
+        if manifest.is_volatile {
+            let recovered = Recovered { segments: self.shared.segments().clone(), end, torn: None };
+            return Ok(Directory::resume_volatile(path, disk, lock, manifest, recovered));
         }
         Directory::resume(path, disk, lock, manifest)
     }

@@ -49,8 +49,8 @@ use crate::progress::Health;
 use crate::recover::{self, Recovered};
 use crate::segment::{self, SegmentInfo};
 use crate::space::RESERVE;
-use crate::sync;
 use crate::writer::Writer;
+use crate::{ring, sync};
 
 pub(crate) const LOCK: &str = "LOCK";
 
@@ -202,6 +202,7 @@ impl Directory {
         };
         check_owner(path, &manifest.owner, &owner)?;
         remove_unfinished(folder)?;
+        let manifest = if manifest.is_volatile { emptied(folder, &manifest)? } else { manifest };
         let mut directory = Directory::recover(path.to_owned(), disk, lock, manifest, fresh)?;
         directory.take_buffer()?;
         Ok(directory)
@@ -237,17 +238,25 @@ impl Directory {
         Directory::recover(path, disk, lock, manifest, false)
     }
 
-    /// After a volatile log, whose records up to `end` are nowhere: a received image can take their place.
+    /// After a volatile log, whose records are nowhere: a received image can take their place.
     pub(crate) fn resume_volatile(
         path: PathBuf,
         disk: Arc<dyn Disk>,
         lock: LockFile,
-        mut manifest: Manifest,
-        end: u64,
+        manifest: Manifest,
+        recovered: Recovered,
     ) -> Directory {
-        manifest.durable = end;
-        let recovered = Recovered { segments: Vec::new(), end, torn: None };
         Directory { path, disk, lock, manifest, recovered, fresh: false }
+    }
+
+    /// Empties the directory of a volatile log, because the memory with its data is gone. Other directories stay.
+    pub fn forget_volatile(&mut self) -> io::Result<()> {
+        if self.manifest.is_volatile {
+            self.manifest =
+                emptied(Folder { path: &self.path, disk: &*self.disk }, &self.manifest)?;
+            self.recovered = Recovered { segments: Vec::new(), end: 0, torn: None };
+        }
+        Ok(())
     }
 
     fn recover(
@@ -362,6 +371,8 @@ impl Directory {
         let segments = recovered.segments;
         let written = (segments, active);
         let shared = Arc::new(Shared::new(path, disk, options, manifest, written, end));
+        let next = OpId::new(end + 1).expect("one more than something is not zero");
+        shared.change_medium(next)?;
         // Before the first write: it may be one that there is no room for.
         shared.look_at_space();
         let buffer = create_buffer(&shared);
@@ -369,7 +380,6 @@ impl Directory {
             mark.set(end);
             shared.buffer_mark.set(mark).expect("the log has just begun");
         }
-        let next = OpId::new(end + 1).expect("one more than something is not zero");
         let writer = Writer::new(Arc::clone(&shared), next);
         let (for_sync, for_space) = (Arc::clone(&shared), Arc::clone(&shared));
         let threads = vec![
@@ -393,6 +403,19 @@ impl Directory {
         // The next write tells with a mark how much recovery made durable.
         Ok(Some(Active { file: Arc::new(LogFile::new(file)), bytes: newest.bytes, marked: 0 }))
     }
+}
+
+/// Removes the data of a volatile log, and returns its new manifest. The epoch stays, so that old orders stay stale.
+fn emptied(folder: Folder<'_>, manifest: &Manifest) -> io::Result<Manifest> {
+    buffer::take(folder.path, u64::MAX)?.map_or(Ok(()), buffer::Left::remove)?;
+    ring::remove_data(folder)?;
+    let empty = Manifest {
+        generation: manifest.generation + 1,
+        epoch: manifest.epoch.max(manifest.history.newest()),
+        discards: manifest.discards,
+        ..Manifest::new(manifest.owner)
+    };
+    empty.store(folder).map(|()| empty)
 }
 
 /// A log does without one, if it must.

@@ -9,6 +9,7 @@
 //!
 //! [`Directory::open`] locks and recovers; [`Directory::start`] gives the executor its [`Appender`];
 //! every other thread uses a [`Log`] handle. From outside, a [`Survey`] reads what is there.
+//! A log without a disk has only the tail: see `ring`.
 //!
 //! Invariants
 //! - Payloads are not interpreted here.
@@ -31,6 +32,7 @@ mod progress;
 mod prune;
 mod recover;
 mod retention;
+mod ring;
 mod segment;
 mod space;
 mod survey;

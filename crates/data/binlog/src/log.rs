@@ -20,6 +20,7 @@ use crate::newest::{Active, Newest};
 use crate::progress::{Barrier, Health, Progress, Troubles, Waker};
 use crate::recover;
 use crate::retention::Retention;
+use crate::ring::Ring;
 use crate::segment::SegmentInfo;
 use crate::space::{Margin, Room, Space};
 use crate::sync::SyncQueue;
@@ -78,8 +79,10 @@ pub struct Options {
     /// What stands in the log buffer only counts as safe from a kill when the disk has held the writer up for so long. Somebody
     /// else may remove the buffer after the kill.
     pub buffer_after: Duration,
-    /// Records are not written at all: the log is only there for those who read it from memory, and for images.
+    /// The log begins as a ring in memory: see [`Log::set_volatile`].
     pub is_volatile: bool,
+    /// Even a ring has checkpoints in its directory, for the files that users ask for.
+    pub always_takes_checkpoints: bool,
     pub waker: Waker,
 }
 
@@ -96,6 +99,7 @@ impl Default for Options {
             buffer: None,
             buffer_after: Duration::ZERO,
             is_volatile: false,
+            always_takes_checkpoints: false,
             waker: Arc::new(|| {}),
         }
     }
@@ -119,6 +123,7 @@ pub(crate) struct Shared {
     pub(crate) options: Options,
     policy: AtomicU8,
     pub(crate) tail: Tail,
+    pub(crate) ring: Ring,
     pub(crate) progress: Progress,
     pub(crate) manifest: ManifestStore,
     pub(crate) space: Space,
@@ -139,7 +144,7 @@ pub(crate) struct Shared {
     /// Held by the thread that removes segments.
     pub(crate) retiring: Mutex<()>,
     /// Held while checkpoints are named, or removed.
-    naming: Mutex<()>,
+    pub(crate) naming: Mutex<()>,
 }
 
 impl Shared {
@@ -157,6 +162,7 @@ impl Shared {
             disk,
             policy: AtomicU8::new(options.policy.code()),
             tail: Tail::new(next, options.tail_bytes_max),
+            ring: Ring::new(options.is_volatile, if manifest.is_volatile { end + 1 } else { 0 }),
             progress: Progress::new(end, Arc::clone(&options.waker)),
             manifest: ManifestStore::new(manifest),
             space: Space::new(options.margin),
@@ -449,6 +455,10 @@ impl Log {
         }
         let shared = &*self.shared;
         let turn = shared.naming.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_joined = shared.ring.joins(position.opid);
+        if !is_joined && !shared.options.always_takes_checkpoints {
+            return Err(io::Error::other("the log has left its disk meanwhile"));
+        }
         // The manifest on disk may name what this would replace.
         shared.tidy_in(&turn)?;
         let before = shared.manifest.current().checkpoints.clone();
@@ -456,11 +466,12 @@ impl Log {
         let checkpoint = Checkpoint::of_image(image, position, file)?;
         shared.disk.rename(image, &shared.path.join(&checkpoint.file))?;
         let is_lean = shared.space.is_lean();
-        let count_max = if is_lean || shared.options.is_volatile { 1 } else { CHECKPOINTS_KEPT };
+        let count_max = if is_lean || !is_joined { 1 } else { CHECKPOINTS_KEPT };
         let durable = self.durable();
         let named = shared.folder().sync().and_then(|()| {
             shared.commit_manifest(|manifest| {
                 manifest.add_checkpoint(&checkpoint, count_max);
+                manifest.is_volatile = !is_joined;
                 manifest.durable = manifest.durable.max(durable);
             })
         });

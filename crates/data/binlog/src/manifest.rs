@@ -7,6 +7,7 @@
 //!   epoch 5                                     newest epoch this node was ever told of
 //!   durable 159                                 the log reaches at least this far
 //!   reigns 1:1,4:101,5:160                      masterships: epoch and first OpID of each
+//!   volatile                                    the files lack ops, so the directory opens empty; only if so
 //!   discarded 12 3                              ops set aside ever, and at the latest occasion; only if any
 //!   cut 159                                     what the log holds behind this is to be removed; only if any
 //!   checkpoint 90 1 checkpoint-00000000000000000090-1.rdb 123456 0123456789abcdef      size, seal (older ones: none)
@@ -156,6 +157,8 @@ pub struct Manifest {
     /// OpID that the log certainly reaches; a shorter log has lost something.
     pub durable: u64,
     pub history: History,
+    /// The files lack ops that count as written, so the directory opens empty.
+    pub is_volatile: bool,
     pub discards: Discards,
     /// The records behind this OpID have left the log: what is still there of them is to be removed.
     pub cut: Option<u64>,
@@ -204,6 +207,7 @@ impl Manifest {
             epoch: Epoch(0),
             durable: 0,
             history: History::default(),
+            is_volatile: false,
             discards: Discards::default(),
             cut: None,
             checkpoints: Vec::new(),
@@ -221,6 +225,9 @@ impl Manifest {
         line(format_args!("epoch {}\n", self.epoch));
         line(format_args!("durable {}\n", self.durable));
         line(format_args!("reigns {}\n", self.history));
+        if self.is_volatile {
+            line(format_args!("volatile\n"));
+        }
         if self.discards.total > 0 {
             line(format_args!("discarded {} {}\n", self.discards.total, self.discards.latest));
         }
@@ -278,6 +285,7 @@ impl Manifest {
             ["epoch", epoch] => self.epoch = Epoch(epoch.parse().ok()?),
             ["durable", opid] => self.durable = opid.parse().ok()?,
             ["reigns", history] => self.history = history.parse().ok()?,
+            ["volatile"] => self.is_volatile = true,
             ["discarded", total, latest] => {
                 self.discards =
                     Discards { total: total.parse().ok()?, latest: latest.parse().ok()? };

@@ -235,6 +235,17 @@ impl Space {
         self.news.notify_all();
     }
 
+    /// Gives the reserve back and forgets the last look, because the log needs no disk now.
+    pub(crate) fn release(&self, folder: Folder<'_>) {
+        let mut state = self.lock();
+        if state.reserved_bytes > 0 && folder.remove(&folder.path.join(RESERVE)).is_ok() {
+            state.reserved_bytes = 0;
+        }
+        state.wants_proof = false;
+        self.free_bytes.store(0, Ordering::Relaxed);
+        self.room.store(Room::Ample as u8, Ordering::Release);
+    }
+
     /// Waits for the next look; whether there is one.
     fn wait(&self) -> bool {
         let state = self.lock();
@@ -375,8 +386,10 @@ impl Shared {
 
     /// One look at the disk, and what follows from it.
     pub(crate) fn look_at_space(&self) {
-        if self.options.is_volatile {
-            return;
+        if self.ring.is_on() {
+            // A look may have run while the log left its disk, and a consumer may have left an idle ring.
+            self.space.release(self.folder());
+            return self.shrink_ring();
         }
         if self.space.take_reserve_request() {
             self.make_room();
@@ -429,7 +442,7 @@ impl Shared {
     /// Body of the thread that looks at the disk.
     pub(crate) fn watch_space(&self) {
         let mut damaged = None;
-        while !self.options.is_volatile && self.space.wait() {
+        while self.space.wait() {
             self.look_at_space();
             if self.space.room() > Room::Ample
                 || self.space.spare_bytes() < self.space.budget().checkpoint_mark()

@@ -121,6 +121,8 @@ struct Inner {
     /// The writer does not rest before this op is written.
     urgent_op: u64,
     is_writer_resting: bool,
+    /// The writer has something to do without a new batch.
+    is_poked: bool,
     closed: bool,
 }
 
@@ -144,6 +146,7 @@ impl Tail {
             waiting: 0,
             urgent_op: 0,
             is_writer_resting: false,
+            is_poked: false,
             closed: false,
         };
         Tail {
@@ -179,14 +182,19 @@ impl Tail {
     }
 
     /// Drops the oldest batches over the bound, as far as they are `written`.
-    pub(crate) fn shrink(&self, written: OpId) {
-        let mut dropped = Vec::new();
+    /// `held`: an op after which the batches stay, unless the tail takes more than so much memory.
+    pub(crate) fn shrink(&self, written: u64, held: Option<(u64, usize)>) {
+        let (mut dropped, mut freed) = (Vec::new(), 0);
         let bytes_max = self.bytes_max.load(Ordering::Relaxed);
         let mut inner = self.lock();
-        while inner.bytes > bytes_max
-            && let Some(oldest) = inner.batches.pop_front_if(|oldest| oldest.last <= written)
-        {
+        while inner.bytes > bytes_max {
+            let is_held = |(_, held_max): &(u64, usize)| inner.memory_bytes - freed <= *held_max;
+            let last = held.filter(is_held).map_or(written, |(opid, _)| opid.min(written));
+            let Some(oldest) = inner.batches.pop_front_if(|it| it.last.get() <= last) else {
+                break;
+            };
             inner.bytes -= oldest.bytes.len();
+            freed += oldest.memory_bytes();
             dropped.push(oldest);
         }
         drop(inner);
@@ -194,7 +202,6 @@ impl Tail {
             return;
         }
         // Only now is it no longer memory of the log: `maxmemory` must not take it for data in between.
-        let freed: usize = dropped.iter().map(|batch| batch.memory_bytes()).sum();
         drop(dropped);
         self.lock().memory_bytes -= freed;
     }
@@ -222,15 +229,16 @@ impl Tail {
     }
 
     /// The log writer's way to read: all batches from `next` on up to `bytes_max`, waiting without
-    /// end. Empty when the tail is closed and nothing is left.
-    pub(crate) fn take_from(&self, next: OpId, bytes_max: usize) -> Vec<Arc<Batch>> {
+    /// end. Empty after [`Tail::poke`]; `None` when the tail is closed and nothing is left.
+    pub(crate) fn take_from(&self, next: OpId, bytes_max: usize) -> Option<Vec<Arc<Batch>>> {
         let mut inner = self.lock();
         inner.waiting += 1;
-        let wait = |inner: &mut Inner| next >= inner.next && !inner.closed;
+        let wait = |inner: &mut Inner| next >= inner.next && !inner.closed && !inner.is_poked;
         inner = self.news.wait_while(inner, wait).unwrap_or_else(PoisonError::into_inner);
         inner.waiting -= 1;
+        inner.is_poked = false;
         if next >= inner.next {
-            return Vec::new();
+            return (!inner.closed).then(Vec::new);
         }
         let from = inner.position(next).expect("what is not written is never dropped");
         let mut bytes = 0;
@@ -239,7 +247,13 @@ impl Tail {
             bytes += batch.bytes.len();
             first_or_fits
         };
-        inner.batches.iter().skip(from).take_while(fits).cloned().collect()
+        Some(inner.batches.range(from..).take_while(fits).cloned().collect())
+    }
+
+    /// Ends the writer's wait for the next batch.
+    pub(crate) fn poke(&self) {
+        self.lock().is_poked = true;
+        self.news.notify_all();
     }
 
     /// Lets the writer, which goes on with `next`, rest for `time` or until [`Tail::urge`]. New batches do not wake the writer.
@@ -343,10 +357,10 @@ mod tests {
         tail.publish(batch(5, 9, 100));
         let each = size_class(100) + BATCH_OVERHEAD;
         assert_eq!(tail.memory_bytes(), 3 * each);
-        tail.shrink(opid(3));
+        tail.shrink(3, None);
         assert!(matches!(tail.read(opid(2), Duration::ZERO), TailRead::OnDisk));
         assert!(holds(&tail.read(opid(4), Duration::ZERO), 4));
-        tail.shrink(opid(9));
+        tail.shrink(9, None);
         assert!(matches!(tail.read(opid(4), Duration::ZERO), TailRead::OnDisk));
         assert!(holds(&tail.read(opid(7), Duration::ZERO), 5));
         assert!(matches!(tail.read(opid(10), Duration::ZERO), TailRead::Idle));
@@ -390,7 +404,7 @@ mod tests {
             move || tail.take_from(OpId::FIRST, 1000)
         });
         tail.close();
-        assert!(reader.join().unwrap().is_empty());
+        assert!(reader.join().unwrap().is_none());
     }
 
     #[test]
@@ -399,8 +413,8 @@ mod tests {
         for opid in 1..=3 {
             tail.publish(batch(opid, opid, 10));
         }
-        assert_eq!(tail.take_from(OpId::FIRST, 1).len(), 1);
-        assert_eq!(tail.take_from(OpId::FIRST, 20).len(), 2);
-        assert_eq!(tail.take_from(OpId::FIRST, 1000).len(), 3);
+        assert_eq!(tail.take_from(OpId::FIRST, 1).unwrap().len(), 1);
+        assert_eq!(tail.take_from(OpId::FIRST, 20).unwrap().len(), 2);
+        assert_eq!(tail.take_from(OpId::FIRST, 1000).unwrap().len(), 3);
     }
 }

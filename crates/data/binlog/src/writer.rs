@@ -62,52 +62,46 @@ impl Writer {
     }
 
     /// Body of the writer thread.
-    pub(crate) fn run(self) {
-        if self.shared.options.is_volatile { self.pass_over() } else { self.write_all() }
-    }
-
-    /// Takes the batches as written, so that nobody waits for them and their memory is freed.
-    fn pass_over(mut self) {
-        loop {
-            let batches = self.shared.tail.take_from(self.next, WRITE_BYTES_MAX);
-            let Some(last) = batches.last().map(|batch| batch.last()) else { break };
-            let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
-            self.next = last.next();
-            drop(batches);
-            self.shared.progress.add_written_bytes(bytes);
-            for barrier in [Barrier::Written, Barrier::Durable] {
-                self.shared.progress.advance(barrier, last.get());
-            }
-            self.shared.sync.poke();
-            self.shared.tail.shrink(last);
-        }
-        self.shared.sync.close();
-    }
-
-    fn write_all(mut self) {
+    pub(crate) fn run(mut self) {
         // A backlog must not end up in one giant segment.
         let segment_bytes = usize::try_from(self.shared.options.segment_bytes);
         let bytes_max = WRITE_BYTES_MAX.min(segment_bytes.unwrap_or(usize::MAX));
-        loop {
-            let batches = self.shared.tail.take_from(self.next, bytes_max);
-            let Some(last) = batches.last().map(|batch| batch.last()) else { break };
+        while let Some(batches) = self.shared.tail.take_from(self.next, bytes_max) {
+            let last = batches.last().map(|batch| batch.last());
             // Fixed for all attempts: what a reader saw of a half done write must not move.
             let durable = self.shared.progress.reached(Barrier::Durable);
             self.shared.note_writing(true);
-            let written = self.shared.insist(|| self.shared.write(&batches, last, durable));
+            let written = self.shared.insist(|| {
+                self.shared.change_medium(self.next)?;
+                let last = last.filter(|_| !self.shared.ring.is_on());
+                last.map_or(Ok(()), |last| self.shared.write(&batches, last, durable))
+            });
             self.shared.note_writing(false);
-            if written.is_none() {
-                break;
-            }
-            self.next = last.next();
-            // So that it is the tail that frees them, which counts them until then.
-            drop(batches);
-            self.shared.tail.shrink(last);
-            if self.shared.kept.load(Ordering::Relaxed) >= last.get() {
-                self.shared.tail.rest(self.next, REST);
+            match (written, last) {
+                (None, _) => break,
+                (Some(()), Some(last)) => self.release(batches, last),
+                (Some(()), None) => {}
             }
         }
         self.shared.sync.close();
+    }
+
+    /// Lets the tail free batches that the writer is done with, and rests if nobody waits for the next ones.
+    fn release(&mut self, batches: Vec<Arc<Batch>>, last: OpId) {
+        let Writer { shared, next } = self;
+        let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
+        // So that it is the tail that frees them, which counts them until then.
+        drop(batches);
+        *next = last.next();
+        if shared.ring.is_on() {
+            shared.progress.add_written_bytes(bytes);
+            shared.pass_over(last.get());
+        } else {
+            shared.tail.shrink(last.get(), None);
+        }
+        if shared.ring.is_on() || shared.kept.load(Ordering::Relaxed) >= last.get() {
+            shared.tail.rest(*next, REST);
+        }
     }
 }
 

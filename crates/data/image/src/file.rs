@@ -6,6 +6,8 @@
 //!   drop before outcome() ------------> the thread stops at the next write, and removes its file
 //! ```
 //!
+//! Without a disk, the thread writes to a [stream](FileWriter::stream) instead.
+//!
 //! The spill file of the [`Weaver`] has no name, so it disappears with the thread.
 
 use std::fs::File;
@@ -22,7 +24,7 @@ use store::Graveyard;
 
 use super::piece::Piece;
 use super::snapshot::Drain;
-use super::weave::Weaver;
+use super::weave::{Spill, Weaver};
 
 /// How many pieces may wait for the disk, and how many bytes. A single piece may be larger.
 const PIECES_COUNT_MAX: usize = 256;
@@ -38,10 +40,20 @@ static NEXT_FILE: AtomicU64 = AtomicU64::new(0);
 pub enum FileError {
     #[error("cannot write {path}, or what is spilled beside it: {source}")]
     Io { path: PathBuf, source: io::Error },
+    #[error("cannot pass the snapshot on: {0}")]
+    Stream(#[source] io::Error),
     #[error("cannot start the snapshot writer: {0}")]
     Thread(#[source] io::Error),
     #[error("the snapshot writer died")]
     Died,
+}
+
+/// Takes an image while it is being made. A stream that is dropped before its finish has no complete image.
+pub trait Stream: Write + Send + 'static {
+    /// Creates a file without a name for the parts of large values that come out of order.
+    fn spill(&self) -> io::Result<File>;
+
+    fn finish(self) -> io::Result<()>;
 }
 
 enum Message {
@@ -118,6 +130,34 @@ impl FileWriter {
             })
             .map_err(FileError::Thread)?;
         let graveyard = graveyard.clone();
+        Ok(FileWriter { sender, outcome, queue, graveyard })
+    }
+
+    /// As [`FileWriter::create`], but the thread writes to `out`, which may block.
+    pub fn stream(
+        out: impl Stream,
+        is_compressing: bool,
+        graveyard: &Graveyard,
+        on_start: fn(),
+    ) -> Result<FileWriter, FileError> {
+        let (sender, messages) = bounded(PIECES_COUNT_MAX);
+        let (report, outcome) = bounded(1);
+        let queue = Arc::new(Queue::default());
+        let (graveyard, shared) = (graveyard.clone(), Arc::clone(&queue));
+        let write = move || {
+            on_start();
+            let weaver = Weaver::new(out, is_compressing, Stream::spill);
+            let written = weaver.and_then(|weaver| weave(weaver, &messages, &shared));
+            let end = |(out, bytes)| Stream::finish(out).map(|()| bytes);
+            store::memory::settle();
+            if let Some(result) = written.transpose() {
+                let _ = report.send(result.and_then(end).map_err(FileError::Stream));
+            }
+        };
+        thread::Builder::new()
+            .name("snapshot".to_owned())
+            .spawn(write)
+            .map_err(FileError::Thread)?;
         Ok(FileWriter { sender, outcome, queue, graveyard })
     }
 
@@ -218,19 +258,8 @@ impl Target {
         spill.push(".spill.tmp");
         let out = OutFile::create(&self.temporary, &self.disk, &self.queue)?;
         let out = SyncedFile { out, spill: spill.into(), unsynced: 0 };
-        let mut weaver = Weaver::new(out, is_compressing, SyncedFile::spill)?;
-        loop {
-            match messages.recv() {
-                Ok(Message::Piece(piece)) => {
-                    let bytes = piece.bytes();
-                    weaver.take(piece)?;
-                    self.queue.bytes.fetch_sub(bytes, Ordering::Relaxed);
-                }
-                Ok(Message::Finish) => break,
-                Err(_) => return Ok(None),
-            }
-        }
-        let (out, written) = weaver.finish()?;
+        let weaver = Weaver::new(out, is_compressing, SyncedFile::spill)?;
+        let Some((out, written)) = weave(weaver, messages, &self.queue)? else { return Ok(None) };
         out.out.sync()?;
         Ok(Some(written))
     }
@@ -242,6 +271,25 @@ impl Target {
     fn publish(&self) -> io::Result<()> {
         self.disk.rename(&self.temporary, &self.path)?;
         self.disk.sync_directory(directory_of(&self.path))
+    }
+}
+
+/// Writes all pieces. Returns the output and its length; `None`: the handle was dropped.
+fn weave<O: Write, S: Spill>(
+    mut weaver: Weaver<O, S>,
+    messages: &Receiver<Message>,
+    queue: &Queue,
+) -> io::Result<Option<(O, u64)>> {
+    loop {
+        match messages.recv() {
+            Ok(Message::Piece(piece)) => {
+                let bytes = piece.bytes();
+                weaver.take(piece)?;
+                queue.bytes.fetch_sub(bytes, Ordering::Relaxed);
+            }
+            Ok(Message::Finish) => return weaver.finish().map(Some),
+            Err(_) => return Ok(None),
+        }
     }
 }
 

@@ -32,7 +32,7 @@ mod snapshot;
 mod weave;
 
 pub use facts::Facts;
-pub use file::{FileError, FileWriter, UNSYNCED_BYTES_MAX};
+pub use file::{FileError, FileWriter, Stream, UNSYNCED_BYTES_MAX};
 pub use indexes::index_of;
 pub use load::{FileLoader, LoadError, Loaded};
 pub use piece::Piece;

@@ -25,6 +25,7 @@ pub mod bus;
 pub mod clocks;
 mod feed;
 pub mod handshake;
+pub mod image_pipe;
 pub mod link;
 pub mod listener;
 mod pace;

@@ -30,6 +30,7 @@ use wire::resp::response::ResponseError;
 use crate::acks::Acks;
 use crate::clocks::Clocks;
 use crate::handshake::{FullReason, Identity, SyncRequest};
+use crate::image_pipe::PipeReader;
 use crate::pace::GATHERED_BYTES;
 use crate::partial_image::{ImageDirectory, ImageError, ReceivedImage};
 use crate::progress::{SyncProgress, SyncRestart, SyncStage};
@@ -64,7 +65,7 @@ pub enum Event {
     Progress(SyncProgress),
     /// Whether an interrupted transfer continues.
     Restart(SyncRestart),
-    /// The snapshot is complete.
+    /// The snapshot is complete, or its stream begins. No further event comes before the end of a stream.
     Snapshot(ReceivedSnapshot),
     Records(RawBatch),
     Heartbeat {
@@ -78,10 +79,21 @@ pub enum Event {
     },
 }
 
-/// A snapshot that is complete.
+/// The bytes of a snapshot.
+#[derive(Debug)]
+pub enum SnapshotImage {
+    File(ReceivedImage),
+    /// The bytes arrive while they are read. If the pipe breaks, the link has ended.
+    Stream {
+        pipe: PipeReader,
+        memory_bytes: u64,
+    },
+}
+
+/// A snapshot that can be loaded.
 #[derive(Debug)]
 pub struct ReceivedSnapshot {
-    pub image: ReceivedImage,
+    pub image: SnapshotImage,
     pub position: Position,
     pub history: History,
     /// Our histories are the same up to here.
@@ -294,6 +306,8 @@ impl Drop for Link {
             let _ = socket.shutdown(Shutdown::Both);
         }
         self.shared.news.notify_all();
+        // The link thread may wait for the reader of a pipe among these events.
+        self.events.try_iter().for_each(drop);
     }
 }
 
@@ -421,6 +435,9 @@ impl LinkWorker {
                 Err(error) => error,
             };
             *lock(&self.shared().socket) = None;
+            if self.protocol.break_stream() {
+                return tracing::warn!(%error, "the stream of a snapshot has broken");
+            }
             if matches!(error, LinkError::Image(ImageError::Io(_))) {
                 // The file may be incomplete, and the disk may need the space.
                 self.protocol.drop_partial_image();

@@ -15,8 +15,9 @@
 //! - The executor gets records that are checked, without gaps, in order and in whole groups.
 //! - It gets a snapshot as a complete, fsynced file with the master's checksum. The file was decoded once, unless the
 //!   executor loads it into a second store, which checks it as well.
+//! - A master without a disk sends a stream instead. The executor gets its last bytes only after the checksum has matched.
 
-use std::io::BufRead;
+use std::io::{BufRead, Write as _};
 
 use base::buffer::{Buffer, Shared};
 use base::{Epoch, NodeId, Position, Tick};
@@ -25,7 +26,8 @@ use wire::frame::{self, Frame, HEADER_BYTES};
 use wire::resp::response::{Response, ResponseLimits, decode, encode_command};
 
 use crate::handshake::{ReceivedAnswer, SyncRequest};
-use crate::link::{Event, EventSender, LinkError, ReceivedSnapshot, Target};
+use crate::image_pipe::{PipeWriter, pipe};
+use crate::link::{Event, EventSender, LinkError, ReceivedSnapshot, SnapshotImage, Target};
 use crate::pace::Pace;
 use crate::partial_image::{self, ImageError, PartialImage, ReceivedImage};
 use crate::progress::{StallDetector, SyncProgress, SyncRestart, SyncStage};
@@ -46,6 +48,8 @@ enum Phase {
     Asked,
     /// A snapshot is received. Our histories are the same up to `common`; `history` is the master's.
     Receiving { common: u64, history: History, has_begun: bool },
+    /// A snapshot is passed on to the executor. `next`: the request of a log that has this snapshot.
+    Streaming { pipe: PipeWriter, next: Box<SyncRequest>, bytes: u64, crc: u32 },
     /// Records are received.
     Following,
     /// The log must be cut before the next request.
@@ -159,6 +163,7 @@ impl ReplicaProtocol {
         if matches!(self.phase, Phase::Receiving { .. }) {
             self.receive_snapshot()?;
         }
+        self.receive_stream()?;
         if matches!(self.phase, Phase::Following) {
             self.receive()?;
         }
@@ -310,6 +315,7 @@ impl ReplicaProtocol {
                 Frame::Close { reason } => return Err(LinkError::Farewell(reason.to_owned())),
                 Frame::Waiting { .. }
                 | Frame::SnapshotBegin { .. }
+                | Frame::StreamBegin { .. }
                 | Frame::SnapshotChunk(_)
                 | Frame::SnapshotEnd { .. }
                 | Frame::Promise { .. }
@@ -353,6 +359,10 @@ impl ReplicaProtocol {
                         self.executor.send(Event::Restart(restart))?;
                     }
                 }
+                Frame::StreamBegin { position, memory_bytes } if !*has_begun => {
+                    forget(&mut self.input, taken + length);
+                    return self.begin_stream(position, memory_bytes);
+                }
                 Frame::SnapshotChunk(chunk) if *has_begun => {
                     let part = self.part.as_mut().expect("it exists since the snapshot began");
                     part.append(chunk)?;
@@ -369,6 +379,7 @@ impl ReplicaProtocol {
                 }
                 Frame::Waiting { .. }
                 | Frame::SnapshotBegin { .. }
+                | Frame::StreamBegin { .. }
                 | Frame::SnapshotChunk(_)
                 | Frame::SnapshotEnd { .. }
                 | Frame::Records(_)
@@ -394,24 +405,87 @@ impl ReplicaProtocol {
         }
     }
 
-    /// The image is complete; records follow.
-    fn end_snapshot(&mut self, position: Position, bytes: u64, crc: u32) -> Result<(), LinkError> {
+    /// Ends the phase `Receiving`. Returns the common op, and the master's history up to the snapshot.
+    fn history_of_snapshot(&mut self, position: Position) -> Result<(u64, History), LinkError> {
         let Phase::Receiving { common, mut history, .. } =
             std::mem::replace(&mut self.phase, Phase::Following)
         else {
-            unreachable!("a snapshot was received");
+            unreachable!("a snapshot was announced");
         };
         history.truncate_after(position.opid);
         if history.position(position.opid) != position {
             self.drop_partial_image();
             return Err(LinkError::ForeignSnapshot);
         }
+        Ok((common, history))
+    }
+
+    /// The image is complete; records follow.
+    fn end_snapshot(&mut self, position: Position, bytes: u64, crc: u32) -> Result<(), LinkError> {
+        let (common, history) = self.history_of_snapshot(position)?;
         let (image, is_verified) = self.finish_image(position, bytes, crc)?;
         self.request = SyncRequest::new(position, history.clone());
+        let image = SnapshotImage::File(image);
         let received = ReceivedSnapshot { image, position, history, common, is_verified };
         self.executor.send(Event::Snapshot(received))?;
         self.catch_up();
         Ok(())
+    }
+
+    fn begin_stream(&mut self, position: Position, memory_bytes: u64) -> Result<(), LinkError> {
+        let (common, history) = self.history_of_snapshot(position)?;
+        self.drop_partial_image();
+        let (writer, pipe) = pipe();
+        let next = Box::new(SyncRequest::new(position, history.clone()));
+        self.phase = Phase::Streaming { pipe: writer, next, bytes: 0, crc: 0 };
+        let image = SnapshotImage::Stream { pipe, memory_bytes };
+        let received = ReceivedSnapshot { image, position, history, common, is_verified: false };
+        self.executor.send(Event::Snapshot(received)).map(drop)
+    }
+
+    /// Passes the chunks of a stream on, and waits while the pipe is full. The executor watches the progress.
+    fn receive_stream(&mut self) -> Result<(), LinkError> {
+        let Phase::Streaming { pipe, next, bytes, crc } = &mut self.phase else { return Ok(()) };
+        let (mut taken, mut is_complete) = (0, false);
+        while !is_complete && let Some((frame, length)) = Frame::decode(&self.input[taken..])? {
+            match frame {
+                Frame::SnapshotChunk(chunk) => {
+                    pipe.write_all(chunk)?;
+                    (*bytes, *crc) =
+                        (*bytes + chunk.len() as u64, crc32c::crc32c_append(*crc, chunk));
+                }
+                Frame::SnapshotEnd { position, bytes: total, crc: expected } => {
+                    if (position, total, expected) != (next.position, *bytes, *crc) {
+                        return Err(ImageError::Checksum { expected, found: *crc }.into());
+                    }
+                    is_complete = true;
+                }
+                Frame::Heartbeat { .. } => {}
+                Frame::Close { reason } => return Err(LinkError::Farewell(reason.to_owned())),
+                _ => return Err(LinkError::Unexpected("a snapshot")),
+            }
+            taken += length;
+        }
+        forget(&mut self.input, taken);
+        if is_complete
+            && let Phase::Streaming { pipe, next, .. } =
+                std::mem::replace(&mut self.phase, Phase::Following)
+        {
+            self.request = *next;
+            // A loader that has failed makes the executor end this link.
+            pipe.finish().map_err(|_| LinkError::Stopped)?;
+            self.catch_up();
+        }
+        Ok(())
+    }
+
+    /// Breaks the pipe of an unfinished stream, and returns whether there was one. The executor then starts another link.
+    pub fn break_stream(&mut self) -> bool {
+        let is_streaming = matches!(self.phase, Phase::Streaming { .. });
+        if is_streaming {
+            self.phase = Phase::Over;
+        }
+        is_streaming
     }
 
     /// Checks the complete image.

@@ -485,6 +485,10 @@ mod tests {
             unreachable!("the log is enough")
         }
 
+        fn order_stream(&self) -> crate::image_pipe::PendingImage {
+            unreachable!("the log is enough")
+        }
+
         fn progress(&self) -> (u64, u64) {
             (0, 0)
         }

@@ -3,7 +3,7 @@
 //! ```text
 //!   +CONTINUE n                            records from n + 1, heartbeats
 //!   +FULL n ...   waiting ... begin, chunks of an image, end; then records from there on, heartbeats
-//!                 (SnapshotQueue)
+//!                 (SnapshotQueue)    a checkpoint; without a disk, a stream from the walk
 //! ```
 //!
 //! Invariants
@@ -14,6 +14,7 @@
 
 use std::fs::File;
 use std::io::{self, IoSlice, Read, Seek as _, SeekFrom, Write};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -26,6 +27,7 @@ use wire::frame::{self, Frame, FrameError};
 
 use crate::clocks::SharedClock;
 use crate::handshake::{Answer, ImagePart, SyncRequest};
+use crate::image_pipe::{ImageSource, OrderedImage, PendingImage};
 use crate::pace::{GATHERED_BYTES, SHORT_MS};
 use crate::progress::{SyncProgress, SyncRestart, SyncStage};
 use crate::replicas::Replica;
@@ -62,6 +64,9 @@ pub enum SendError {
 pub trait CheckpointMaker: std::fmt::Debug + Send + Sync {
     /// Requests a checkpoint, unless one is being made. Returns the number of rounds that have ended.
     fn request(&self) -> u64;
+
+    /// Orders an image of all data that is written to no file.
+    fn order_stream(&self) -> PendingImage;
 
     /// Keys that the present round has visited, and keys in all.
     fn progress(&self) -> (u64, u64);
@@ -313,6 +318,9 @@ impl<W: Write> Sender<W> {
     /// Waits for a permit, chooses an image and sends it. Returns its OpID, and the hold on the log after it.
     fn send_snapshot(&mut self) -> Result<(u64, Consumer), SendError> {
         let permit = self.wait_for_permit()?;
+        if !self.log.takes_checkpoints() {
+            return self.send_stream(&permit);
+        }
         let (transfer, restart) = self.choose()?;
         let Checkpoint { position, bytes, .. } = transfer.image.checkpoint;
         if let Some(restart) = restart {
@@ -331,6 +339,26 @@ impl<W: Write> Sender<W> {
         }
         tracing::info!(node = %self.replica.node, bytes, offset, %position, "snapshot sent");
         Ok((position.opid, image.consumer))
+    }
+
+    /// Sends an image while the executor makes it. Such a transfer cannot be continued.
+    fn send_stream(&mut self, permit: &Permit) -> Result<(u64, Consumer), SendError> {
+        // Before the order, so that the log after the image stays.
+        let consumer = self.log.register_consumer(self.log.position().opid);
+        let pending = self.checkpoints.order_stream();
+        let OrderedImage { mut source, position, bytes } = loop {
+            let (done, total) = self.checkpoints.progress();
+            self.wait_on(SyncProgress::new(SyncStage::Walking, done, total))?;
+            if let Some(outcome) = pending.wait(HEARTBEAT) {
+                break outcome.map_err(SendError::Checkpoint)?;
+            }
+        };
+        consumer.advance(position.opid);
+        self.send(&Frame::StreamBegin { position, memory_bytes: bytes })?;
+        let (bytes, crc) = self.send_chunks(&mut source, permit, 0..bytes, 0)?;
+        self.send(&Frame::SnapshotEnd { position, bytes, crc })?;
+        tracing::info!(node = %self.replica.node, bytes, %position, "snapshot streamed");
+        Ok((position.opid, consumer))
     }
 
     fn wait_for_permit(&mut self) -> Result<Permit, SendError> {
@@ -422,34 +450,51 @@ impl<W: Write> Sender<W> {
         image: &mut OpenImage,
         permit: &Permit,
         offset: u64,
-        mut crc: u32,
+        crc: u32,
     ) -> Result<u32, SendError> {
         let total = image.checkpoint.bytes;
         image.file.seek(SeekFrom::Start(offset))?;
-        permit.begin(offset, total);
-        let mut done = offset;
-        let mut chunk = Vec::new();
-        while done < total {
-            self.report(SyncProgress::new(SyncStage::Sending, done, total));
-            chunk.clear();
-            let remote = self.queue.zones.of(self.replica.node).map(Throttle::chunk_bytes);
-            let bytes = self.queue.throttle.chunk_bytes().min(remote.unwrap_or(usize::MAX));
-            let count = Read::by_ref(&mut image.file).take(bytes as u64).read_to_end(&mut chunk)?;
-            if count == 0 {
-                let why = format!("{} is shorter than it was", image.checkpoint.file);
-                return Err(SendError::Checkpoint(why));
-            }
-            while !self.queue.throttle.allow(count, HEARTBEAT) {
-                self.keep_alive()?;
-            }
-            self.wait_for_zone_limit(count)?;
-            self.send_both(&frame::snapshot_chunk_header(&chunk), &chunk)?;
-            crc = crc32c::crc32c_append(crc, &chunk);
-            done += count as u64;
-            permit.sent(count);
-            self.heartbeat()?;
+        let mut source = ImageSource::File(image.file.try_clone()?);
+        let (bytes, crc) = self.send_chunks(&mut source, permit, offset..total, crc)?;
+        if bytes != total {
+            let why = format!("{} has another length than it had", image.checkpoint.file);
+            return Err(SendError::Checkpoint(why));
         }
         Ok(crc)
+    }
+
+    /// Sends the rest of an image, which is expected to be these `bytes`. Returns the length and the checksum of the whole image.
+    fn send_chunks(
+        &mut self,
+        source: &mut ImageSource,
+        permit: &Permit,
+        bytes: Range<u64>,
+        mut crc: u32,
+    ) -> Result<(u64, u32), SendError> {
+        permit.begin(bytes.start, bytes.end);
+        let (mut done, mut chunk) = (bytes.start, Vec::new());
+        loop {
+            self.report(SyncProgress::new(SyncStage::Sending, done, bytes.end));
+            let remote = self.queue.zones.of(self.replica.node).map(Throttle::chunk_bytes);
+            let bytes_max = self.queue.throttle.chunk_bytes().min(remote.unwrap_or(usize::MAX));
+            let read = source.read(&mut chunk, bytes_max, HEARTBEAT);
+            if !read.map_err(|error| SendError::Checkpoint(error.to_string()))? {
+                return Ok((done, crc));
+            }
+            if chunk.is_empty() {
+                self.keep_alive()?;
+                continue;
+            }
+            while !self.queue.throttle.allow(chunk.len(), HEARTBEAT) {
+                self.keep_alive()?;
+            }
+            self.wait_for_zone_limit(chunk.len())?;
+            self.send_both(&frame::snapshot_chunk_header(&chunk), &chunk)?;
+            crc = crc32c::crc32c_append(crc, &chunk);
+            done += chunk.len() as u64;
+            permit.sent(chunk.len());
+            self.heartbeat()?;
+        }
     }
 
     fn report(&self, progress: SyncProgress) {

@@ -77,6 +77,9 @@ pub struct InstanceStatus {
     /// What an acknowledged write has survived. It is so when all shards are `durable`.
     #[serde(default)]
     pub durability: Durability,
+    /// The instance keeps its data in memory alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_disk: bool,
     /// Its masters should be in this zone; empty: wherever.
     #[serde(default)]
     pub prefer_zone: String,

@@ -131,6 +131,8 @@ capabilities! {
     Autoscaling = "autoscaling", [];
     /// Steps of an upgrade that restart processes on several hosts at once.
     UpgradeWaves = "upgrade-waves", [];
+    /// The parameter `persistence`, and snapshots that go from memory to memory.
+    NoDisk = "no-disk", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -45,6 +45,7 @@ mod kind {
     pub(super) const PACE: u8 = 10;
     pub(super) const BARE_RECORDS: u8 = 11;
     pub(super) const PADDING: u8 = 12;
+    pub(super) const STREAM_BEGIN: u8 = 13;
     pub(super) const ACK: u8 = 16;
     pub(super) const PROMISE: u8 = 17;
     pub(super) const CLOSE: u8 = 32;
@@ -86,6 +87,11 @@ pub enum Frame<'a> {
         bytes: u64,
         offset: u64,
         why: u64,
+    },
+    /// A snapshot at `position` follows in chunks while it is being made. Its data takes `memory_bytes` at the master.
+    StreamBegin {
+        position: Position,
+        memory_bytes: u64,
     },
     SnapshotChunk(&'a [u8]),
     /// The snapshot is complete: it is `bytes` long, stands at `position`, and `crc` is the CRC-32C of all of it.
@@ -151,6 +157,10 @@ impl<'a> Frame<'a> {
             Frame::SnapshotBegin { position, bytes, offset, why } => {
                 put(out, [position.epoch.0, position.opid, *bytes, *offset, *why]);
                 kind::SNAPSHOT_BEGIN
+            }
+            Frame::StreamBegin { position, memory_bytes } => {
+                put(out, [position.epoch.0, position.opid, *memory_bytes]);
+                kind::STREAM_BEGIN
             }
             Frame::SnapshotChunk(bytes) => {
                 out.extend_from_slice(bytes);
@@ -263,6 +273,10 @@ fn decode_payload(kind: u8, payload: &[u8]) -> Result<Frame<'_>, FrameError> {
             let position = Position { epoch: Epoch(epoch), opid };
             Frame::SnapshotBegin { position, bytes, offset, why }
         }
+        kind::STREAM_BEGIN => {
+            let [epoch, opid, memory_bytes] = take(payload).ok_or(malformed)?;
+            Frame::StreamBegin { position: Position { epoch: Epoch(epoch), opid }, memory_bytes }
+        }
         kind::SNAPSHOT_CHUNK => Frame::SnapshotChunk(payload),
         kind::SNAPSHOT_END => {
             let [epoch, opid, bytes, crc] = take(payload).ok_or(malformed)?;
@@ -322,6 +336,7 @@ mod tests {
             Frame::Heartbeat { newest: position, at: UnixMs(1_700_000_000_000) },
             Frame::Waiting { place: 2, eta_ms: 1500, done: 3, total: 4 },
             Frame::SnapshotBegin { position, bytes: 12, offset: 5, why: 1 },
+            Frame::StreamBegin { position, memory_bytes: 12 },
             Frame::SnapshotChunk(b""),
             Frame::SnapshotEnd { position, bytes: 12, crc: u32::MAX },
             Frame::Ask { epoch: Epoch(3), at: Tick(7), ttl_ms: 3000 },

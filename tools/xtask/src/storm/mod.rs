@@ -29,6 +29,7 @@ mod ledger;
 mod lost_zone;
 mod meter;
 mod migration;
+mod no_disk;
 mod operations;
 mod operator;
 mod regions;

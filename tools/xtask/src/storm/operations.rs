@@ -15,7 +15,7 @@ use super::ledger::Window;
 use super::operator::Operator;
 use super::{
     INSTANCE, PORT, auto_groups, churn, growth, hosts, import, instance, locked, lost_zone,
-    migration, upgrade, values,
+    migration, no_disk, upgrade, values,
 };
 
 pub(super) struct Operation {
@@ -69,6 +69,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
         what: "a cache writes more than the disks have free",
         weight: 1,
         run: |one| churn::run(one, RESTORED_PORTS[0]),
+    },
+    Operation {
+        name: "no-disk",
+        what: "a cache without a disk scales, fails over, and gets a disk",
+        weight: 2,
+        run: |one| no_disk::run(one, RESTORED_PORTS[0]),
     },
     Operation { name: "backup", what: "a backup", weight: 2, run: |one| backup(one).map(drop) },
     Operation { name: "restore", what: "a backup becomes a new instance", weight: 3, run: restore },

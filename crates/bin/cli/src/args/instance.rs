@@ -6,6 +6,7 @@ use api::{Edition, HOST_BIND, ROUTED, ZonePair, check_bind};
 use base::endpoint::VIP;
 use base::{Durability, NodeId};
 use clap::{Args, Subcommand};
+use protocol::parameters::{NO_PERSISTENCE, PERSISTENCE};
 
 use super::at::{At, Query};
 use super::value::{address, keyword, name, number, on_or_off, port, seconds, size, timeout};
@@ -189,6 +190,12 @@ pub(crate) struct Set {
     /// The version of Redis that clients see, from 2.8 to 8.6. Data and connections stay
     #[arg(long, value_name = "VERSION", group = "change")]
     pub(crate) redis_version: Option<String>,
+    /// Keep the data in memory alone, as a cache: no log on disk, and no backups. See `pollux help cache`
+    #[arg(long, group = "change")]
+    pub(crate) no_disk: bool,
+    /// Write the data to disk again. Clients go on meanwhile
+    #[arg(long, group = "change", conflicts_with = "no_disk")]
+    pub(crate) disk: bool,
     /// Another specification of the same edition: see `pollux spec list`. The size changes while clients work; `none`: no limits
     #[arg(long, value_name = "SPEC", conflicts_with = "edition", group = "change")]
     pub(crate) spec: Option<String>,
@@ -206,7 +213,8 @@ pub(crate) struct Set {
 impl Set {
     /// Parameters to be set, those with an option of their own included.
     pub(crate) fn all_params(&self) -> Vec<(String, String)> {
-        with_options(&self.params, self.read_replicas, self.redis_version.as_deref())
+        let has_disk = (self.disk || self.no_disk).then_some(self.disk);
+        with_options(&self.params, self.read_replicas, self.redis_version.as_deref(), has_disk)
     }
 }
 
@@ -229,9 +237,15 @@ fn with_options(
     params: &[(String, String)],
     read_replicas: Option<bool>,
     redis_version: Option<&str>,
+    has_disk: Option<bool>,
 ) -> Vec<(String, String)> {
     let read_replicas = read_replicas.map(|is_on| if is_on { "yes" } else { "no" });
-    let options = [("read-replicas", read_replicas), ("redis-version", redis_version)];
+    let persistence = has_disk.map(|has_disk| if has_disk { "disk" } else { NO_PERSISTENCE });
+    let options = [
+        ("read-replicas", read_replicas),
+        ("redis-version", redis_version),
+        (PERSISTENCE, persistence),
+    ];
     let given = options.into_iter().filter_map(|(name, value)| Some((name.into(), value?.into())));
     params.iter().cloned().chain(given).collect()
 }
@@ -421,12 +435,16 @@ pub(crate) struct NewInstance {
     /// The version of Redis that clients see, from 2.8 to 8.6 [default: 7.4]
     #[arg(long, value_name = "VERSION")]
     pub(crate) redis_version: Option<String>,
+    /// Keep the data in memory alone, as a cache: no log on disk, and no backups. See `pollux help cache`
+    #[arg(long)]
+    pub(crate) no_disk: bool,
 }
 
 impl NewInstance {
     /// The first parameters, those with an option of their own included.
     pub(crate) fn all_params(&self) -> Vec<(String, String)> {
-        with_options(&self.params, self.read_replicas, self.redis_version.as_deref())
+        let has_disk = self.no_disk.then_some(false);
+        with_options(&self.params, self.read_replicas, self.redis_version.as_deref(), has_disk)
     }
 }
 

@@ -121,8 +121,9 @@ fn instance_text(instance: &InstanceStatus) -> String {
         Some(Restoring { replaces: Some(other) }) => format!(", to take the place of {other}"),
     };
     let becomes = instance.becomes.map_or(String::new(), |other| format!(", becomes {other}"));
+    let disk = if instance.no_disk { ", no disk" } else { "" };
     let mut text = format!(
-        "{} ({}{deleting}{becomes})  endpoint {}  durability {}\n",
+        "{} ({}{disk}{deleting}{becomes})  endpoint {}  durability {}\n",
         instance.name, instance.edition, instance.endpoint, instance.durability
     );
     if let Some(vip) =

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use api::InstanceStatus;
 use api::client::Client;
+use protocol::parameters::{NO_PERSISTENCE, PERSISTENCE};
 use protocol::parameters::{find, is_public, known_name};
 use remote::Login;
 
@@ -24,7 +25,8 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) fn given(args: &args::Up) -> BTreeMap<String, String> {
     let password = args.requirepass.clone().or_else(|| std::env::var(PASSWORD_VARIABLE).ok());
     let password = password.map(|password| (PASSWORD.to_owned(), password));
-    args.params.iter().cloned().chain(password).collect()
+    let persistence = args.no_disk.then(|| (PERSISTENCE.to_owned(), NO_PERSISTENCE.to_owned()));
+    args.params.iter().cloned().chain(password).chain(persistence).collect()
 }
 
 /// A line for each given parameter that the instance does not have, or that cannot be compared.

@@ -45,6 +45,11 @@ impl DiskClaims {
     /// A node that restarts or is silent keeps its claim.
     pub(crate) fn note(&self, reports: &[NodeReport]) {
         let claim = |report: &NodeReport| {
+            // A node without a disk claims nothing, and does not look at the disk.
+            let disk = report.state.as_ref().map(|state| &state.disk);
+            if disk.is_some_and(|disk| disk.is_volatile && disk.free_bytes == 0) {
+                return None;
+            }
             let usage = report.state.as_ref().and_then(|state| state.usage);
             let before = || self.sizes.borrow().get(&report.node).copied();
             Some((report.node, usage.map(|it| rounded(it.data_bytes)).or_else(before)?))

@@ -6,6 +6,7 @@ use api::progress::Progress;
 use api::{ApiError, ErrorCode};
 use planner::backups;
 use planner::backups::model::BackupChange;
+use planner::exclusions::Feature;
 use planner::observed::Observed;
 use planner::operations::model::Phase;
 use planner::state::{Command, Instance, State};
@@ -27,7 +28,9 @@ fn reason(state: &State, observed: &Observed, instance: &Instance) -> String {
 pub(super) async fn order(runner: &Runner) -> Result<(), ApiError> {
     let name = runner.name();
     let id = runner.until(|state, observed, _| {
-        let why = reason(state, observed, runner.instance(state)?);
+        let instance = runner.instance(state)?;
+        state.check_may_begin(instance, Feature::Backup).map_err(|it| conflict(it.to_string()))?;
+        let why = reason(state, observed, instance);
         Ok(match state.backups_of(name).ordered {
             Some(other) => Progress::Waiting(
                 0,

@@ -457,6 +457,7 @@ fn gone(name: String) -> (StatusCode, Json<InstanceStatus>) {
         endpoints: Vec::new(),
         tls_port: None,
         durability: Durability::default(),
+        no_disk: false,
         prefer_zone: String::new(),
         standby_zone: String::new(),
         shards: Vec::new(),

@@ -18,6 +18,7 @@ use base::{ShardId, UnixMs};
 
 use crate::backups::model::{BackupChange, Backups, OrderedBackup, UNDO_IN_ALL_REGIONS, Undo};
 use crate::config_recovery::model::MADE_MAX;
+use crate::exclusions::Feature;
 use crate::restore::state::recovery::EARLIER_COUNT_MAX;
 use crate::state::{Instance, Rejected, Shard, State};
 
@@ -25,9 +26,13 @@ use crate::state::{Instance, Rejected, Shard, State};
 const LAST_STORES_COUNT_MAX: usize = 1024;
 
 impl State {
-    /// Those of an instance; what every new one has if nothing else was said.
+    /// Those of an instance; what every new one has if nothing else was said. Without a disk, the policy makes no backups.
     pub fn backups_of(&self, instance: &str) -> Backups {
-        self.backups.get(instance).cloned().unwrap_or_default()
+        let mut backups = self.backups.get(instance).cloned().unwrap_or_default();
+        if self.instances.get(instance).is_some_and(|instance| !instance.has_disk()) {
+            (backups.policy.schedule, backups.policy.window_seconds) = (api::NEVER.to_owned(), 0);
+        }
+        backups
     }
 
     /// The store with the newest data of that name: the store of the instance, or of the instance that was deleted last.
@@ -184,7 +189,7 @@ impl State {
         policy: &BackupPolicy,
         by: &str,
     ) -> Result<Option<u64>, Rejected> {
-        self.living(instance)?;
+        self.check_may_begin(self.living(instance)?, Feature::Backup)?;
         if self.backups_of(instance).policy == *policy {
             return Err(Rejected::Conflict(format!(
                 "the backup policy of {instance} is so already"
@@ -205,7 +210,7 @@ impl State {
         id: &str,
         due: Option<UnixMs>,
     ) -> Result<Option<u64>, Rejected> {
-        self.living(instance)?;
+        self.check_may_begin(self.living(instance)?, Feature::Backup)?;
         let known = self.backups_of(instance);
         if let Some(other) = &known.ordered {
             return Err(Rejected::Conflict(format!("backup {} is being made", other.id)));
@@ -253,6 +258,19 @@ impl State {
         }
         let message = format!("backup {id} is not made yet, and is tried again: {why}");
         Ok(Some(self.leave_instance_event(at, EventKind::BackupTrouble, instance, message)))
+    }
+
+    /// Ends the backup that is being made, if there is one.
+    pub(crate) fn give_up_backup(
+        &mut self,
+        at: UnixMs,
+        instance: &str,
+        why: &str,
+    ) -> Result<(), Rejected> {
+        let Some(OrderedBackup { id, .. }) = self.backups_of(instance).ordered else {
+            return Ok(());
+        };
+        self.end_backup(at, (instance, &id), (false, why)).map(drop)
     }
 
     fn end_backup(

@@ -9,6 +9,7 @@
 use api::{Ending, EventKind, Source};
 use base::UnixMs;
 
+use crate::exclusions::Feature;
 use crate::import::model::SourceCopy;
 use crate::state::{Command, Rejected, State};
 
@@ -23,6 +24,13 @@ impl State {
                 let Command::CreateInstance { name, .. } = instance.without_zones().0 else {
                     return Err(Rejected::Conflict("only an instance can have a source".into()));
                 };
+                if !self.new_instance(instance)?.has_disk() {
+                    let why = Feature::NoDisk.refusal(Feature::Import).unwrap_or_default();
+                    return Err(Rejected::Conflict(format!(
+                        "an import needs a disk: {why}. Create {name} with a disk, and run \
+                         `pollux instance set {name} --no-disk` after the import"
+                    )));
+                }
                 let event = self.create_instance(at, instance)?;
                 self.sources.insert(name.clone(), source.clone());
                 Ok(event)

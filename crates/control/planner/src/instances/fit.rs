@@ -514,7 +514,11 @@ fn full_hosts(
         let resources = observed.resources.of(host);
         let on_disk = bytes.saturating_mul(DISK_FACTOR).saturating_add(margin);
         let needs = [
-            ("disk space", on_disk, resources.disk_free_bytes.filter(|_| needs_disk)),
+            (
+                "disk space",
+                on_disk,
+                resources.disk_free_bytes.filter(|_| needs_disk && instance.has_disk()),
+            ),
             ("memory", *bytes, resources.memory_free_bytes),
         ];
         for (what, needed, free) in needs {

@@ -178,7 +178,10 @@ fn examine<'a>(
     if state.disk.is_broken() {
         return Err("its disk fails".into());
     }
-    if node.had_data && state.opid == 0 {
+    // Without a disk, a shard may begin again with nothing.
+    let may_be_empty =
+        !desired.has_disk(shard) && (rule == Rule::AcceptDataLoss || state.followed == shard.epoch);
+    if node.had_data && state.opid == 0 && !may_be_empty {
         return Err("it is empty although it held data".into());
     }
     if desired.seeds.get(&shard.id).is_some_and(|seed| state.opid < seed.end.opid) {

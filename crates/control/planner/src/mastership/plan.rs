@@ -87,6 +87,9 @@ fn replace(
         Verdict::Chosen { node, process } => {
             let chosen = record.candidates.iter().find(|candidate| candidate.node == node);
             let why = match chosen {
+                _ if went_back && !desired.has_disk(shard) => {
+                    "that are left: the instance has no disk, and all nodes in sync have restarted"
+                }
                 _ if went_back => &format!(
                     "that are left: the in-sync set had confirmed op {}, and has only older copies now",
                     observed.confirmed.of(shard.id).written
@@ -134,7 +137,7 @@ fn choose_successor(
 }
 
 /// Chooses among all nodes when all of them answer, and the whole in-sync set has gone back in time. Waiting brings no newer copy.
-/// With `sync` and `strict`, only a user gives up confirmed ops.
+/// With `sync` and `strict`, only a user gives up confirmed ops. Without a disk, no repair can bring them back.
 fn choose_newest_copy(
     desired: &State,
     observed: &Observed,
@@ -142,24 +145,32 @@ fn choose_newest_copy(
     now: Tick,
 ) -> Option<Choice> {
     let live = |id: &NodeId| observed.live_state(desired, *id, now);
-    let is_older = |id: &NodeId| {
-        live(id).is_some_and(|copy| observed.missed_position(desired, shard, copy, now).is_some())
+    let has_disk = desired.has_disk(shard);
+    let is_older = |id: &NodeId| match live(id) {
+        Some(copy) if copy.opid == 0 && !has_disk => true,
+        Some(copy) => observed.missed_position(desired, shard, copy, now).is_some(),
+        None => !has_disk && observed.nodes.get(id).is_some_and(|seen| seen.lost_data),
     };
     if !shard.in_sync.iter().all(is_older) || may_be_kept(desired, observed, shard, now) {
         return None;
     }
     let choice = choose(desired, observed, shard, now, Rule::AcceptDataLoss);
     let Verdict::Chosen { node, .. } = choice.verdict else { return None };
-    let end = live(&node).filter(|copy| copy.opid > 0)?.position();
-    let is_newest = shard.nodes.iter().all(|id| live(id).is_some_and(|it| it.position() <= end));
-    let is_enough =
-        end >= observed.confirmed.of(shard.id).written || !desired.durability_of(shard).waits();
+    let end = live(&node).filter(|copy| copy.opid > 0 || !has_disk)?.position();
+    // A cache does not stay down for a silent node that was not in sync.
+    let since = observed.shards.get(&shard.id).and_then(|seen| seen.masterless_since);
+    let gives_up = !has_disk && now.ms_since(since.unwrap_or(now)) >= desired.timing.gather_ms;
+    let mut counted = shard.nodes.iter().filter(|id| !gives_up || live(id).is_some());
+    let is_newest = counted.clone().all(|id| live(id).is_some_and(|it| it.position() <= end));
+    let is_enough = end >= observed.confirmed.of(shard.id).written
+        || !desired.durability_of(shard).waits()
+        || !has_disk;
     // A delayed report also shows an old position. A new leader recognizes such a report by its old revision.
     let is_late = |id: &&NodeId| {
         let host = desired.nodes.get(id).and_then(|node| observed.hosts.get(&node.host));
         host.is_none_or(|seen| seen.revision < desired.revision)
     };
-    let verdict = match shard.nodes.iter().find(is_late) {
+    let verdict = match counted.find(is_late) {
         Some(late) => Verdict::Wait(format!("a current report of {late}")),
         None => choice.verdict,
     };

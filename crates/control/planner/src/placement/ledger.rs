@@ -48,7 +48,7 @@ pub(crate) fn need(desired: &State, observed: &Observed, shard: &Shard) -> Need 
         // So the alarm comes before such a node reaches the bound that the promises of its neighbours leave.
         _ => PROCESS_BYTES.saturating_add(data_bytes).saturating_add(data_bytes / 4),
     };
-    Need { promised_bytes, data_bytes }
+    Need { promised_bytes, data_bytes, has_no_disk: !instance.has_disk() }
 }
 
 /// The entry of one host. Costs the nodes of that host.

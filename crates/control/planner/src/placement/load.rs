@@ -14,6 +14,7 @@ pub(crate) struct Need {
     pub(crate) promised_bytes: u64,
     /// The data that the node gets at once.
     pub(crate) data_bytes: u64,
+    pub(crate) has_no_disk: bool,
 }
 
 /// A size is `None` until the agent has measured it.
@@ -94,6 +95,6 @@ impl Load {
 
 impl Need {
     fn disk_bytes(self) -> u64 {
-        self.data_bytes.saturating_mul(DISK_FACTOR)
+        if self.has_no_disk { 0 } else { self.data_bytes.saturating_mul(DISK_FACTOR) }
     }
 }

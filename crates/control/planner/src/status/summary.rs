@@ -104,6 +104,7 @@ fn status_by_ledger(
         endpoints,
         tls_port: instance.tls_port(),
         durability: instance.durability,
+        no_disk: !instance.has_disk(),
         prefer_zone: instance.prefer_zone.clone(),
         standby_zone: instance.standby_zone.clone(),
         shards: shards()
@@ -325,6 +326,9 @@ fn node_status(
             .chain(ports::concern(desired, observed, id))
             .chain(state.and_then(|state| clocks::concern(observed, state, now)))
             .chain(state.into_iter().flat_map(|state| state.warnings()))
+            .chain(state.filter(|it| it.disk.is_volatile && desired.has_disk(shard)).map(|_| {
+                "its first checkpoint is not complete: a restart would lose its data".to_owned()
+            }))
             .collect(),
         scrub: state.map(|state| state.scrub.clone()).unwrap_or_default(),
         mismatch: node.and_then(|node| node.mismatch.as_ref()).map(|found| found.to_string()),

@@ -94,7 +94,8 @@ fn outage<'a>(survey: Survey<'a>, shard: &'a Shard) -> Option<String> {
         ));
     }
     (!survey.nodes(shard).any(|node| survey.may_lead(shard, node))).then(|| {
-        format!("{name} has no replica that may take over, so it is down while its master restarts")
+        let loss = if survey.desired.has_disk(shard) { "is down" } else { "loses its data" };
+        format!("{name} has no replica that may take over, so it {loss} while its master restarts")
     })
 }
 

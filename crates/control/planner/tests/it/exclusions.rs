@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use api::{Capabilities, Capability, CopyOptions, CreateGlobal, Edition, Ending, ScaleRequest};
 use base::Tick;
+use planner::backups::model::BackupChange;
 use planner::exclusions::{Feature, PAIRS, Rule};
 use planner::global::actions;
 use planner::migration::model::MigrationChange;
@@ -20,7 +21,7 @@ use crate::sharded::{create_cluster, hosts};
 use crate::state::apply;
 
 /// These features begin only together with their instance.
-const AT_CREATION: [Feature; 2] = [Feature::Import, Feature::Loading];
+const AT_CREATION: [Feature; 3] = [Feature::Import, Feature::Loading, Feature::BackupPolicy];
 
 /// An instance `shop` of one shard with proxies, which has this feature.
 fn instance_with(feature: Feature) -> State {
@@ -31,9 +32,14 @@ fn instance_with(feature: Feature) -> State {
             _ = state.sources.insert("shop".into(), crate::cutover::source(Ending::No))
         }
         Feature::Loading => _ = state.replacing.insert("shop".into(), "former".into()),
+        Feature::BackupPolicy => {}
         _ => begin(&mut state, feature).expect("begun"),
     }
     state
+}
+
+fn order_backup(instance: String) -> Command {
+    Command::ChangeBackups(BackupChange::Order { instance, id: "1".into(), due: None })
 }
 
 fn begin(state: &mut State, feature: Feature) -> Result<(), String> {
@@ -109,7 +115,11 @@ fn begin(state: &mut State, feature: Feature) -> Result<(), String> {
             policy: Some(api::Autoscaling::default()),
             by: String::new(),
         },
-        Feature::Import | Feature::Loading => unreachable!("{feature:?} needs a new instance"),
+        Feature::NoDisk => set("persistence", "none"),
+        Feature::Backup => order_backup(name),
+        Feature::Import | Feature::Loading | Feature::BackupPolicy => {
+            unreachable!("{feature:?} needs a new instance")
+        }
     };
     apply(state, command).map(drop).map_err(|rejected| rejected.to_string())
 }
@@ -124,7 +134,9 @@ fn each_pair_begins_or_is_refused_with_its_reason_before_anything_changes() {
             let mut state = before.clone();
             let is_right = match (begin(&mut state, second), first.refusal(second)) {
                 (Ok(()), None) => {
-                    [first, second].iter().all(|it| state.uses(&state.instances["shop"], *it))
+                    let ends_first = (first, second) == (Feature::Backup, Feature::NoDisk);
+                    [first, second].map(|it| state.uses(&state.instances["shop"], it))
+                        == [!ends_first, true]
                 }
                 (Err(text), Some(why)) => text.contains(why) && state == before,
                 other => panic!("{first:?}, then {second:?}: {other:?}"),
@@ -146,6 +158,9 @@ fn a_setting_that_disables_another_setting_says_so() {
     assert!(check(Feature::Cache, "read-replicas", "yes").starts_with(warning));
     assert!(check(Feature::ReplicaReads, "proxy-cache-bytes", "9").starts_with(warning));
     assert_eq!(check(Feature::Cache, "read-replicas", "no"), "");
+    assert!(
+        check(Feature::Cache, "persistence", "none").starts_with("the backup policy has no effect")
+    );
 }
 
 #[test]

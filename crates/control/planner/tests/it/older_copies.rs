@@ -1,10 +1,11 @@
 //! Nodes whose disks have gone back in time.
 
 use api::Cause;
-use base::ShardId;
+use base::{ShardId, Tick};
 use planner::mastership::confirmed::Mark;
+use planner::observed::Observed;
 use planner::reconcile::decide;
-use planner::state::Command;
+use planner::state::{Command, State};
 
 use crate::world::World;
 
@@ -14,6 +15,14 @@ fn world(text: &str) -> World {
     let [written, durable] = ["3-500", "3-490"].map(|it| it.parse().expect("a position"));
     world.observed.confirmed.0.insert(ShardId(0), Mark { generation: 0, written, durable });
     world
+}
+
+/// The node that becomes master, and whether that is forced.
+fn promotion(desired: &State, observed: &Observed, now: Tick) -> Option<(u32, bool)> {
+    decide(desired, observed, now).into_iter().find_map(|command| match command {
+        Command::Promote { node, record, .. } => Some((node.0, record.cause == Cause::Forced)),
+        _ => None,
+    })
 }
 
 #[test]
@@ -41,14 +50,35 @@ fn a_copy_becomes_master_only_with_the_confirmed_ops() {
         let World { desired, observed, now } = world(&format!(
             "durability {durability}\nshard epoch 3 vacant in-sync {set}\nnode-2 host b {two}\nnode-1 host a {one}"
         ));
-        let found =
-            decide(&desired, &observed, now).into_iter().find_map(|command| match command {
-                Command::Promote { node, record, .. } => {
-                    Some((node.0, record.cause == Cause::Forced))
-                }
-                _ => None,
-            });
-        assert_eq!(found, expect, "{what}");
+        assert_eq!(promotion(&desired, &observed, now), expect, "{what}");
+    }
+}
+
+#[test]
+fn a_shard_without_a_disk_begins_empty_only_when_no_node_has_data() {
+    let (both, alone, empty) = ("node-1,node-2", "node-1", "runs 11 waiting at 0-0");
+    let silent = "absent had-data seen 1000";
+    // The result is the new master, and whether the promotion gives up data.
+    for (what, set, two, expect) in [
+        ("the replica has the data", both, "runs 21 replica 3 ready at 3-500", Some((2, false))),
+        ("a silent member may have the data", both, silent, None),
+        (
+            "a replica outside of the set",
+            alone,
+            "runs 21 replica 3 ready at 3-200",
+            Some((2, true)),
+        ),
+        ("its priority is no reason", both, "priority 0 runs 21 replica 3 ready at 3-500", None),
+        ("all have restarted", both, empty, Some((1, true))),
+    ] {
+        for durability in ["async", "strict"] {
+            let World { mut desired, observed, now } = world(&format!(
+                "durability {durability}\nshard epoch 3 vacant in-sync {set}\nnode-2 host b {two}\nnode-1 host a {empty}"
+            ));
+            let instance = desired.instances.get_mut("a").expect("the instance of a world");
+            instance.params.insert("persistence".into(), "none".into());
+            assert_eq!(promotion(&desired, &observed, now), expect, "{what}, {durability}");
+        }
     }
 }
 

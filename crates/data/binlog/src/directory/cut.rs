@@ -49,10 +49,30 @@ impl Directory {
         history: History,
         common: u64,
     ) -> Result<Discarded, OpenError> {
+        self.replace(Some(image), position, history, common)
+    }
+
+    /// As [`Directory::start_over`], for an image that went straight into memory. The log is volatile until its first checkpoint.
+    pub fn start_over_in_memory(
+        &mut self,
+        position: Position,
+        history: History,
+        common: u64,
+    ) -> Result<Discarded, OpenError> {
+        self.replace(None, position, history, common)
+    }
+
+    fn replace(
+        &mut self,
+        image: Option<&Path>,
+        position: Position,
+        history: History,
+        common: u64,
+    ) -> Result<Discarded, OpenError> {
         let discarded = self.set_aside(common)?;
-        let checkpoint = self.name_image(image, position)?;
+        let checkpoint = image.map(|image| self.name_image(image, position)).transpose()?;
         self.manifest.turn_consumers_back(history.position(common));
-        self.commit_start(checkpoint, history, &discarded)?;
+        self.commit_start(position, checkpoint, history, &discarded)?;
         self.remove_replaced()?;
         Ok(discarded)
     }
@@ -147,17 +167,18 @@ impl Directory {
 
     fn commit_start(
         &mut self,
-        checkpoint: Checkpoint,
+        position: Position,
+        checkpoint: Option<Checkpoint>,
         mut history: History,
         discarded: &Discarded,
     ) -> Result<(), OpenError> {
-        let position = checkpoint.position;
         history.truncate_after(position.opid);
         self.count(discarded);
         self.manifest.history = history;
         self.manifest.epoch = self.manifest.epoch.max(position.epoch);
         self.manifest.durable = position.opid;
-        self.manifest.checkpoints = vec![checkpoint];
+        self.manifest.is_volatile = checkpoint.is_none();
+        self.manifest.checkpoints = Vec::from_iter(checkpoint);
         // From here on the old segments are of an older generation: recovery removes what we cannot.
         self.manifest.generation += 1;
         self.manifest.store(self.folder())?;

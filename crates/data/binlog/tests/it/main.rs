@@ -9,3 +9,4 @@ mod faults;
 mod index;
 mod life;
 mod rig;
+mod ring;

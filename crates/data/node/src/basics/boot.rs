@@ -94,6 +94,7 @@ pub fn log_options(settings: &Settings, wake: Wake) -> Options {
         margin,
         claims,
         buffer,
+        is_volatile: !settings.has_disk,
         waker: Arc::new(waker),
         ..Options::default()
     }
@@ -103,8 +104,13 @@ pub fn log_options(settings: &Settings, wake: Wake) -> Options {
 /// that were made for redis-server, which remove what it leaves in `/dev/shm` (`RemoveIPC` of systemd).
 pub(crate) fn lone_log_options(settings: &Settings, wake: Wake) -> Options {
     let is_volatile = settings.is_volatile;
-    let options =
-        Options { tail_bytes_max: 0, is_volatile, claims: None, ..log_options(settings, wake) };
+    let options = Options {
+        tail_bytes_max: 0,
+        is_volatile,
+        always_takes_checkpoints: true,
+        claims: None,
+        ..log_options(settings, wake)
+    };
     if is_volatile {
         return Options { buffer: None, ..options };
     }

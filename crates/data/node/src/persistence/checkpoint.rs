@@ -14,7 +14,7 @@
 //!   keep coming ([`Pacer`]).
 //! - Only SAVE, BGSAVE, the `save` lines and the end of a lone node renew `dump.rdb`: that may copy all of the data.
 
-mod slots;
+mod orders;
 mod space;
 mod spacing;
 
@@ -29,8 +29,8 @@ use base::{Awake, Position, SlotSet, UnixMs};
 use binlog::{Log, Room};
 use image::{FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
 use net::Wake;
-use slots::SlotsOrder;
-pub(crate) use slots::{PendingImage, SlotsImage};
+use orders::{ImageOrder, ImageStream};
+use replication::image_pipe::{ImageSource, OrderedImage, pipe};
 use space::{Estimate, Throttle};
 use spacing::{LogBounds, Spacing};
 use store::Progress;
@@ -70,6 +70,9 @@ const DELAY_LOOK: Duration = Duration::from_millis(10);
 pub(crate) const USELESS: &str = "no replica waits for it any more";
 /// Why a round ends that a client has cancelled.
 pub(crate) const CANCELLED: &str = "Background saving cancelled";
+
+/// Why a node without a disk makes no checkpoint.
+pub(crate) const NO_DISK: &str = "this instance has no disk (`persistence none`)";
 
 /// Why there is no checkpoint on a disk that gets full.
 const NO_ROOM: &str = "the disk is nearly full, and has no room for a checkpoint";
@@ -112,9 +115,10 @@ struct Running {
     snapshot: Snapshot,
     writer: Arc<FileWriter>,
     position: Position,
-    image: PathBuf,
-    /// The image has only these slots, for a move. Such a walk is no round, and makes no checkpoint.
-    for_move: Option<SlotsOrder>,
+    /// `None`: the image goes through a pipe.
+    image: Option<PathBuf>,
+    /// The image is for one reader. Such a walk is no round, and makes no checkpoint.
+    order: Option<ImageOrder>,
     /// `dump.rdb`, if it is to be renewed.
     export: Option<Export>,
     /// Nobody but replicas has asked for it.
@@ -154,8 +158,8 @@ pub(crate) struct Checkpointer {
     pub(crate) round_op: Option<u64>,
     pub(crate) facts: CheckpointFacts,
     running: Option<Running>,
-    /// The images that slot moves wait for.
-    slots_orders: VecDeque<SlotsOrder>,
+    /// The images that slot moves and streams wait for.
+    orders: VecDeque<ImageOrder>,
     /// A walk that was given up goes on until its end; only then the next one may begin.
     is_draining: bool,
     pace: Pace,
@@ -192,7 +196,7 @@ impl Checkpointer {
             round_op: None,
             facts: CheckpointFacts { last_save_at: wall_clock(), ..CheckpointFacts::default() },
             running: None,
-            slots_orders: VecDeque::new(),
+            orders: VecDeque::new(),
             is_draining: false,
             pace: Pace::Idle,
             pacer: Pacer::default(),
@@ -229,9 +233,13 @@ impl Checkpointer {
         if keys.is_disk_scarce() && self.running.as_ref().is_some_and(|run| !run.has_room) {
             self.give_up(keys, NO_ROOM);
         }
-        let for_move = self.running.as_ref().and_then(|run| run.for_move.as_ref());
-        if for_move.is_some_and(|order| order.is_withdrawn() || env.holds.is_departing) {
-            self.give_up(keys, "the move or the node ends");
+        let order = self.running.as_ref().and_then(|run| run.order.as_ref());
+        if order.is_some_and(|order| order.reply.is_withdrawn() || env.holds.is_departing) {
+            self.give_up(keys, "its reader or the node ends");
+        }
+        if self.running.as_ref().is_some_and(|run| run.order.is_none()) && !keys.takes_checkpoints()
+        {
+            self.give_up(keys, NO_DISK);
         }
         let held = keys.store().bytes_kept_for_snapshot() as u64;
         let held_max = held_bytes_max(env.limits.maxmemory);
@@ -316,8 +324,8 @@ impl Checkpointer {
         if let Some(running) = self.running.take() {
             running.snapshot.abort(keys.store_mut());
             self.is_draining = true;
-            match running.for_move {
-                Some(order) => order.answer(Err(why.to_owned())),
+            match running.order {
+                Some(order) => order.reply.answer(Err(why.to_owned())),
                 None => self.requests.end_round(Err(why.to_owned())),
             }
         }
@@ -335,11 +343,12 @@ impl Checkpointer {
     }
 
     fn take_order(&mut self, env: &Environment, front: &Frontend, keys: &mut Keyspace) {
+        self.collect_orders();
         if keys.scrub.is_walking() {
             // There is one walk at a time. What would only keep the log short can wait for it.
             if matches!(self.saving, Saving::Wanted(_))
                 || self.requests.lock().is_wanted
-                || !self.slots_orders.is_empty()
+                || !self.orders.is_empty()
             {
                 keys.let_checkpoint_pass(env.holds.is_departing || keys.is_disk_scarce());
                 if let Some((done, total)) = keys.scrub.progress() {
@@ -360,7 +369,7 @@ impl Checkpointer {
             self.saving = Saving::Running(kind);
         }
         if !self.requests.begin_round(self.told) {
-            return self.begin_slots_image(env, front, keys);
+            return self.begin_ordered_image(env, front, keys);
         }
         let is_snapshot = self.saving == Saving::Running(SaveKind::Snapshot);
         if !matches!(self.saving, Saving::Running(_)) {
@@ -398,12 +407,16 @@ impl Checkpointer {
             return None;
         }
         self.looked_at = (env.now, appender.appended_bytes());
-        let (log, image) = (appender.log(), self.estimate(env, front, keys));
+        let log = Some(appender.log()).filter(Log::takes_checkpoints)?;
+        let image = self.estimate(env, front, keys);
         log.expect_image(image.bytes_max);
         let facts = &mut self.facts;
         facts.log_bytes = log.bytes_on_disk();
         if facts.last_save_failed && silent_ms(facts.last_try_at) < RETRY_AFTER_MS {
             return None;
+        }
+        if log.needs_checkpoint() {
+            return Some(SaveKind::Rewrite);
         }
         let bytes = log.bytes_behind(self.newest.unwrap_or(0));
         if (facts.last_save_failed || self.freed_at != Some(keys.newest_op()))
@@ -470,7 +483,7 @@ impl Checkpointer {
                 (Pace::Waiting, keys)
             }
         };
-        if running.for_move.is_none() {
+        if running.order.is_none() {
             self.facts.save_keys_done = done;
         }
         self.requests.walked(done, self.facts.save_keys_total);
@@ -478,11 +491,12 @@ impl Checkpointer {
             None => {}
             Some(Ok(_)) => {
                 assert!(matches!(step, SnapshotStep::Delivered { .. }), "the file is complete");
-                let done = self.running.take().expect("looked at above");
+                let mut done = self.running.take().expect("looked at above");
                 self.pace = Pace::Idle;
-                match done.for_move {
-                    Some(order) => order.deliver(done.image, done.position),
-                    None => self.install(keys.log().map(binlog::Appender::log), done),
+                match (done.image.take(), &done.order) {
+                    (Some(image), Some(order)) => order.deliver(image, done.position),
+                    (Some(image), None) => self.install(keys, image, done),
+                    (None, _) => {}
                 }
             }
             Some(Err(error)) => {
@@ -493,17 +507,17 @@ impl Checkpointer {
     }
 
     /// Lets a thread of its own name the file in the manifest, as that waits for the log.
-    fn install(&self, log: Option<Log>, done: Running) {
+    fn install(&self, keys: &Keyspace, image: PathBuf, done: Running) {
         let checkpoints = Arc::clone(&self.requests);
         checkpoints.lock().is_installing = true;
-        let Some(log) = log else {
+        let Some(log) = keys.log().map(binlog::Appender::log) else {
             return checkpoints.end_round(Err("the log was closed".to_owned()));
         };
         let spawned = thread::Builder::new().name("checkpoint".to_owned()).spawn(move || {
-            let installed = log.install_checkpoint(&done.image, done.position);
+            let installed = log.install_checkpoint(&image, done.position);
             if installed.is_err() {
                 // It may have got its final name already; then the log sees to it.
-                let _ = log.disk().remove(&done.image);
+                let _ = log.disk().remove(&image);
             }
             if let (Ok(checkpoint), Some(export)) = (&installed, &done.export) {
                 // The checkpoint counts already: whatever else wants core or disk comes before the copy.
@@ -546,7 +560,7 @@ impl Checkpointer {
                         self.facts.last_save_at = env.now;
                     }
                 }
-                Err(why) if why == USELESS || why == CANCELLED => {
+                Err(why) if why == USELESS || why == CANCELLED || !keys.takes_checkpoints() => {
                     return self.drop_save(front, why);
                 }
                 // Replicas without data go on asking.
@@ -645,20 +659,25 @@ fn held_bytes_max(maxmemory: u64) -> u64 {
     if maxmemory == 0 { u64::MAX } else { (maxmemory / PART_HELD_MAX).max(HELD_BYTES_MIN) }
 }
 
-/// Begins a checkpoint, or the image for a move.
+/// Begins a checkpoint, or an ordered image.
 fn begin(
     env: &Environment,
     keys: &mut Keyspace,
     image_bytes: u64,
-    for_move: Option<SlotsOrder>,
+    order: Option<ImageOrder>,
 ) -> Result<Running, String> {
     let appender = keys.log().ok_or("the node keeps no log")?;
     let (position, log) = (appender.position(), appender.log());
+    let moved = order.as_ref().and_then(|order| order.slots.clone());
+    let streamed = order.as_ref().filter(|_| moved.is_none() || !log.takes_checkpoints());
+    if order.is_none() && !log.takes_checkpoints() {
+        return Err(NO_DISK.to_owned());
+    }
     let is_ample = log.room() == Room::Ample;
     // The image for a move frees no space, so it must leave as much as it takes.
-    let has_room = match for_move {
+    let has_room = match order {
         None => log.budget().fits(image_bytes, appender.spare_bytes()),
-        Some(_) => !is_ample && image_bytes <= log.free_bytes() / 2,
+        Some(_) => streamed.is_some() || !is_ample && image_bytes <= log.free_bytes() / 2,
     };
     // An ample disk gets an attempt anyway: the image may be much smaller than the data.
     if !is_ample && !has_room {
@@ -668,13 +687,22 @@ fn begin(
     let number = NEXT_IMAGE.fetch_add(1, Ordering::Relaxed);
     let image = log.directory().join(format!("snapshot-{number}.tmp"));
     // The image for a move is read once and removed, so compression pays only where the disk is small.
-    let is_plain = for_move.is_some() && image_bytes <= log.free_bytes() / 8;
+    let is_plain = moved.is_some() && (streamed.is_some() || image_bytes <= log.free_bytes() / 8);
     let is_compressing = env.config.settings().rdb_compression && !is_plain;
     let graveyard = keys.store().graveyard();
     // Whoever ends the node waits for this one, and writes are held meanwhile.
     let is_last = env.holds.is_departing;
     let on_start: fn() = if is_last { || {} } else { lower_priority };
-    let writer = FileWriter::create(&image, log.disk(), is_compressing, graveyard, on_start);
+    let writer = match streamed {
+        None => FileWriter::create(&image, log.disk(), is_compressing, graveyard, on_start),
+        Some(order) => {
+            let (writer, reader) = pipe();
+            let source = ImageSource::Pipe(reader);
+            order.reply.answer(Ok(OrderedImage { source, position, bytes: image_bytes }));
+            FileWriter::stream(ImageStream(writer), is_compressing, graveyard, on_start)
+        }
+    };
+    let image = streamed.is_none().then_some(image);
     let writer = Arc::new(writer.map_err(|error| error.to_string())?);
     let stream_db = keys.stream().relayed_db();
     let memory_bytes = store::memory::used_bytes();
@@ -683,16 +711,18 @@ fn begin(
     let slots = marked.as_ref();
     let info = SnapshotInfo { position, now, lead_ms, memory_bytes, stream_db, slots };
     let drain = Box::new(Arc::clone(&writer));
-    let walked = for_move.as_ref().map_or_else(SlotSet::all, |order| order.slots.clone());
+    let walked = moved.clone().unwrap_or_else(SlotSet::all);
     let begun = Snapshot::begin_of(walked, keys.store_mut(), &info, is_compressing, drain);
     let mut snapshot = begun.map_err(|_| "another snapshot is being written")?;
-    if for_move.is_none() {
+    if moved.is_none() {
         for record in keys.transaction_records() {
             snapshot.add_transaction(&record);
         }
         if let Some(global) = keys.global() {
             snapshot.add_stamps(global.save());
         }
+    }
+    if order.is_none() {
         keys.stream_mut().mark(position.opid);
     }
     let export = Export::of(env.config.settings(), log.directory());
@@ -701,7 +731,7 @@ fn begin(
         writer,
         position,
         image,
-        for_move,
+        order,
         export,
         is_for_replicas: false,
         has_room,

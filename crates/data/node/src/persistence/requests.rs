@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base::Position;
 use net::Wake;
+use replication::image_pipe::{ImageReply, PendingImage};
 use replication::sender::CheckpointMaker;
 
 #[derive(Debug, Default)]
@@ -24,6 +25,8 @@ pub(super) struct State {
     is_for_replicas: bool,
     /// The file is complete, and is being added to the manifest.
     pub(super) is_installing: bool,
+    /// The senders that wait for a stream of all data.
+    pub(super) streams: Vec<ImageReply>,
 }
 
 /// Why a round cannot be cancelled.
@@ -123,6 +126,14 @@ impl CheckpointRequests {
 impl CheckpointMaker for CheckpointRequests {
     fn request(&self) -> u64 {
         self.want()
+    }
+
+    fn order_stream(&self) -> PendingImage {
+        let (pending, reply) = PendingImage::new();
+        self.lock().streams.push(reply);
+        // Waking fails only when the executor is gone.
+        let _ = self.wake.wake();
+        pending
     }
 
     fn progress(&self) -> (u64, u64) {

@@ -29,6 +29,9 @@ use crate::data::keyspace::Keyspace;
 const TAIL_PART: u64 = 16;
 /// But at least this, bytes: the default of Redis for `repl-backlog-size`.
 const TAIL_BYTES_MIN: u64 = 1 << 20;
+/// The same for a log without a disk, while a replica or a slot move needs older records.
+const HELD_PART: u64 = 4;
+const HELD_BYTES_MIN: u64 = 64 << 20;
 
 /// How the attempt to stay below `maxmemory` ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -99,14 +102,15 @@ pub(crate) fn backlog_beyond_bound(env: &Environment, keys: &Keyspace) -> u64 {
     allocated.saturating_sub(env.config.settings().repl_backlog_size)
 }
 
-/// Keeps the log's tail in proportion to `maxmemory`. Replicas read older records from the disk.
+/// Keeps the log's tail in proportion to `maxmemory`. Replicas read older records from the disk, if there is one.
 pub(crate) fn limit_log_tail(env: &Environment, keys: &Keyspace) {
-    let bytes_max = match env.limits.maxmemory {
-        0 => u64::MAX,
-        maxmemory => (maxmemory / TAIL_PART).max(TAIL_BYTES_MIN),
+    let share = |part: u64, bytes_min: u64| match env.limits.maxmemory {
+        0 => usize::MAX,
+        maxmemory => usize::try_from((maxmemory / part).max(bytes_min)).unwrap_or(usize::MAX),
     };
-    if let Some(log) = keys.log() {
-        log.log().limit_tail(usize::try_from(bytes_max).unwrap_or(usize::MAX));
+    if let Some(log) = keys.log().map(binlog::Appender::log) {
+        log.limit_tail(share(TAIL_PART, TAIL_BYTES_MIN));
+        log.limit_held(share(HELD_PART, HELD_BYTES_MIN));
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use base::{NodeId, Position, Tick};
 use binlog::{Appender, Barrier, HistoryError, RawBatch};
 use replication::handshake::{FullReason, SyncRequest};
-use replication::link::{Event, Link, ReceivedSnapshot, SnapshotOptions, Target};
+use replication::link::{Event, Link, ReceivedSnapshot, SnapshotImage, SnapshotOptions, Target};
 use replication::partial_image::ImageDirectory;
 use replication::progress::{StallDetector, SyncProgress, SyncStage};
 use store::ReplayError;
@@ -343,6 +343,11 @@ impl Replication {
                 }
             };
         }
+        if around.keys.log().is_some_and(|log| log.log().is_volatile()) {
+            // Memory has the only copy, which stays until the master's data is there.
+            tracing::warn!(after, "without a disk, no data of the common point is left");
+            return self.dial(around.keys, Some(FullReason::CheckpointNewer));
+        }
         let mut directory = self.unload(around)?;
         if !directory.can_rebuild(after) {
             tracing::warn!(after, "no checkpoint reaches the common point");
@@ -361,15 +366,24 @@ impl Replication {
         around: &mut Surroundings<'_>,
         received: ReceivedSnapshot,
     ) -> Result<(), DataError> {
-        let metadata = std::fs::metadata(received.image.path());
-        let bytes = metadata.map_or(0, |metadata| metadata.len());
+        let image = match &received.image {
+            SnapshotImage::File(image) => image.path(),
+            SnapshotImage::Stream { memory_bytes, .. } => {
+                if !self.uses_second_store(around, *memory_bytes) {
+                    self.data = Data::Waiting(self.unload(around)?);
+                }
+                return self.begin_snapshot_load(around, received);
+            }
+        };
+        let bytes = std::fs::metadata(image).map_or(0, |metadata| metadata.len());
         if !received.is_verified || self.uses_second_store(around, bytes) {
             return self.begin_snapshot_load(around, received);
         }
-        let ReceivedSnapshot { image, position, history, common, .. } = received;
+        let (position, history, common) =
+            (received.position, received.history.clone(), received.common);
         let mut directory = self.unload(around)?;
         let common = common.min(directory.position().opid);
-        let discarded = directory.start_over(image.path(), position, history, common)?;
+        let discarded = directory.start_over(image, position, history, common)?;
         self.tell_discarded(&directory, &discarded, common);
         tracing::info!(%position, "snapshot received");
         if let Role::Replica(upstream) = &mut self.role {

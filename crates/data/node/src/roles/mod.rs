@@ -379,7 +379,7 @@ impl Replication {
     fn unload(&mut self, around: &mut Surroundings<'_>) -> Result<Box<Directory>, DataError> {
         around.checkpointer.abandon(around.keys);
         around.front.close_clients();
-        let directory = match std::mem::replace(&mut self.data, Data::Lost) {
+        let mut directory = match std::mem::replace(&mut self.data, Data::Lost) {
             Data::Waiting(directory) => return Ok(directory),
             Data::Loading(loading) => loading.directory,
             Data::Running => {
@@ -388,6 +388,7 @@ impl Replication {
             }
             Data::Lost => return Err(DataError::Lost),
         };
+        directory.forget_volatile()?;
         around.keys.store_mut().clear();
         around.keys.read_slots(None);
         around.keys.read_stamps(None);

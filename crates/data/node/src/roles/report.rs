@@ -33,8 +33,8 @@ fn usage(node: &Node, keys: &Keyspace) -> Usage {
     }
 }
 
-fn disk_state(facts: DiskFacts, health: Health) -> DiskState {
-    let (refusal, is_full) = match health {
+fn disk_state(facts: DiskFacts, keys: &Keyspace) -> DiskState {
+    let (refusal, is_full) = match keys.log_health() {
         Health::Sound => (None, false),
         Health::Full { why } => (Some(why), true),
         Health::Failed { why } => (Some(why), false),
@@ -53,6 +53,7 @@ fn disk_state(facts: DiskFacts, health: Health) -> DiskState {
         failed_ms_ago: facts.troubles.failed_ms_ago,
         refusal,
         is_full,
+        is_volatile: keys.log().is_some_and(|log| log.log().is_volatile()),
     }
 }
 
@@ -155,7 +156,7 @@ impl Replication {
             script_ms: script.map_or(0, |script| awake_clock().ms_since(script.began)),
             write_stalled_ms: disk.write_stalled_ms,
             sync_stalled_ms: disk.sync_stalled_ms,
-            disk: disk_state(disk, keys.log_health()),
+            disk: disk_state(disk, keys),
             credentials: self.identity.credentials.as_ref().map(|credentials| credentials.seal()),
             source: node.follower.import_report(&node.env, &node.front, keys),
             usage: (phase == NodePhase::Ready).then(|| usage(node, keys)),

@@ -19,7 +19,7 @@ use base::{Position, Tick};
 use binlog::History;
 use image::{FileLoader, LoadError};
 use replication::handshake::FullReason;
-use replication::link::ReceivedSnapshot;
+use replication::link::{ReceivedSnapshot, SnapshotImage};
 use replication::partial_image::ReceivedImage;
 use replication::progress::{StallDetector, SyncProgress, SyncRestart, SyncStage};
 use store::Store;
@@ -45,7 +45,8 @@ pub(super) enum SnapshotLoadError {
 /// See the module. Dropping it removes image and store.
 #[derive(Debug)]
 pub(super) struct SnapshotLoad {
-    image: ReceivedImage,
+    /// `None`: the snapshot is a stream.
+    image: Option<ReceivedImage>,
     pub(super) position: Position,
     history: History,
     common: u64,
@@ -67,7 +68,15 @@ impl SnapshotLoad {
         has_clients: bool,
     ) -> Result<SnapshotLoad, LoadError> {
         let ReceivedSnapshot { image, position, history, common, .. } = received;
-        let mut loader = FileLoader::open(image.path())?;
+        let (mut loader, image) = match image {
+            SnapshotImage::File(image) => (FileLoader::open(image.path())?, Some(image)),
+            SnapshotImage::Stream { pipe, memory_bytes } => {
+                // The length of a stream is unknown, and the memory of its data stands in for that.
+                let mut loader = FileLoader::from_reader(Box::new(pipe), memory_bytes);
+                loader.allow_trailing_bytes();
+                (loader, None)
+            }
+        };
         loader.continue_from(position);
         if has_clients {
             loader.on_thread_start(lower_priority);
@@ -183,8 +192,14 @@ impl Replication {
                 self.swap(around, load)
             }
             Err(error) => {
-                let position = load.position;
+                let (position, is_stream) = (load.position, load.image.is_none());
                 upstream.snapshot_load = None;
+                if is_stream && matches!(error, SnapshotLoadError::Load(LoadError::Io(_))) {
+                    // The link has broken, which says nothing about the image.
+                    let wants = upstream.why_full;
+                    upstream.go_down(error.to_string(), monotonic_clock());
+                    return self.dial(around.keys, wants);
+                }
                 self.refuse_image(around, position, &error)
             }
         }
@@ -223,7 +238,10 @@ impl Replication {
         let common = load.common.min(directory.position().opid);
         let history = load.history.clone();
         let position = load.position;
-        let discarded = directory.start_over(load.image.path(), position, history, common)?;
+        let discarded = match &load.image {
+            Some(image) => directory.start_over(image.path(), position, history, common)?,
+            None => directory.start_over_in_memory(position, history, common)?,
+        };
         self.tell_discarded(&directory, &discarded, common);
         let store = load.store.take().expect("it is complete");
         around.keys.put_store(*store).abandon();

@@ -211,6 +211,9 @@ impl Node {
             log.set_policy(settings.appendfsync.policy());
             log.set_retention(settings.retention);
             log.set_margin(settings.disk_margin);
+            if self.replication.is_some() {
+                log.set_volatile(!settings.has_disk);
+            }
         }
         if let Some(shortage) = crate::basics::process::memory_shortage(settings.maxmemory)
             && std::mem::replace(&mut self.warned_maxmemory, settings.maxmemory)

@@ -36,7 +36,8 @@ fn is_compared(args: &[Vec<u8>]) -> bool {
             && (spec.has(Flag::Write) || spec.has(Flag::Readonly))
             && !spec.has(Flag::Blocking)
             && !name.starts_with("eval")
-            && !["fcall_ro", "swapdb", "migrate", "restore"].contains(&name.as_str())
+            && !["fcall_ro", "swapdb", "migrate", "restore", "restore-asking"]
+                .contains(&name.as_str())
     })
 }
 

@@ -385,6 +385,9 @@ pub struct DiskState {
     /// The refusal is for want of space.
     #[serde(default)]
     pub is_full: bool,
+    /// The disk has no complete copy of the data, so the node would restart empty.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_volatile: bool,
 }
 
 impl DiskState {

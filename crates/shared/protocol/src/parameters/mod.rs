@@ -22,6 +22,9 @@ pub use values::Values;
 
 /// The parameters that let an instance store what 0.4.0 cannot read. Unless they are stored, they follow their capabilities.
 pub const MODULE_SWITCHES: [&str; 3] = ["enable-bloom", "enable-json", "enable-search"];
+/// The parameter that says whether the nodes of an instance write their data to disk, and its value if they do not.
+pub const PERSISTENCE: &str = "persistence";
+pub const NO_PERSISTENCE: &str = "none";
 /// The parameter that sets the version in INFO and HELLO.
 pub const REDIS_VERSION: &str = "redis-version";
 /// The parameter that says which commands wait for the earlier commands of their connection.

@@ -22,6 +22,7 @@ mod load;
 mod migrate;
 mod names;
 mod network;
+mod no_disk;
 mod operate;
 mod refusals;
 mod regions;

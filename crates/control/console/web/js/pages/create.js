@@ -24,23 +24,20 @@ function nextPort() {
 
 /** @param {Values} values @returns {Api.CreateInstance} */
 function requestOf(values) {
+  /** @type {Record<string, string>} */
+  const params = {
+    ...(values.password ? { requirepass: String(values.password) } : {}),
+    ...(values.no_disk === true ? { persistence: "none" } : {}),
+  };
   const common = {
     name: String(values.name),
     port: Number(values.port),
     durability: /** @type {Api.Durability} */ (values.durability),
-    params: /** @type {Record<string, string>} */ ({
-      ...(values.password ? { requirepass: String(values.password) } : {}),
-      ...(values.memory ? { maxmemory: String(values.memory) } : {}),
-    }),
+    params: { ...params, ...(values.memory ? { maxmemory: String(values.memory) } : {}) },
     ...(values.share_hosts === true ? { share_hosts: true } : {}),
     ...(values.zones ? { zones: parseZones(String(values.zones)) } : {}),
   };
-  if (values.spec)
-    return {
-      ...common,
-      spec: String(values.spec),
-      params: values.password ? { requirepass: String(values.password) } : {},
-    };
+  if (values.spec) return { ...common, spec: String(values.spec), params };
   const edition = /** @type {Api.Edition} */ (values.edition);
   const replicas = edition === "single" ? {} : { replicas: Number(values.replicas) };
   return {
@@ -177,6 +174,12 @@ const safetyFields = () => [
       ["sync", "sync: an acknowledged write survives any failover"],
       ["strict", "strict: as sync, and no write without a replica"],
     ],
+  },
+  {
+    name: "no_disk",
+    label: "A cache without a disk",
+    type: "check",
+    hint: "No backups. A shard is empty after all its nodes have restarted at once.",
   },
   {
     ...ZONES_FIELD,

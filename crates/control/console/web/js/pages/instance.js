@@ -310,7 +310,7 @@ function safety(instance) {
   return facts([
     ["Durability", instance.durability],
     ["A failover now would lose", loss],
-    ["Restore window", window],
+    ["Restore window", instance.no_disk ? "none: the instance has no disk" : window],
     ["Archive lags by", recovery ? format.duration(recovery.lag_ms) : "–"],
     ["Newest tested backup", when(recovery?.newest_verified)],
     instance.prefer_zone && ["Masters should be in", instance.prefer_zone],

@@ -1,7 +1,9 @@
 //! The consequences of other parameters. [`fit`](crate::instances::fit) judges those about memory.
 
 use base::RedisVersion;
-use protocol::parameters::{CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER, REDIS_VERSION};
+use protocol::parameters::{
+    CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER, NO_PERSISTENCE, PERSISTENCE, REDIS_VERSION,
+};
 
 use super::{Change, Shape, counted};
 
@@ -9,6 +11,7 @@ use super::{Change, Shape, counted};
 pub const PARAMETERS: &[&str] = &[
     CROSS_SLOT_TRANSACTIONS,
     KEEP_TOGETHER,
+    PERSISTENCE,
     REDIS_VERSION,
     "enable-bloom",
     "enable-json",
@@ -20,6 +23,12 @@ pub const PARAMETERS: &[&str] = &[
 
 /// A parameter, the value that switches a feature off, the commands that use the feature, and what they lose.
 const SWITCHES: &[(&str, &str, &str, &str)] = &[
+    (
+        PERSISTENCE,
+        NO_PERSISTENCE,
+        "save bgsave bgrewriteaof waitaof sync psync",
+        "commands that need files will be refused",
+    ),
     (
         "enable-bloom",
         "no",
@@ -67,6 +76,12 @@ impl Change<'_> {
             found.push(format!(
                 "transactions and scripts on {groups} will span several shards, and get several times dearer: {uses} so far"
             ));
+        }
+        if becomes(PERSISTENCE, NO_PERSISTENCE) {
+            found.push(
+                "the nodes will remove their files, backups and the archive will stop, and a shard will be empty whenever all its nodes restart at once"
+                    .to_owned(),
+            );
         }
         let clients = counted(workload.clients, "client");
         if becomes("tls-port", "0") && workload.clients > 0 {

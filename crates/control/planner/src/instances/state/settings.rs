@@ -8,11 +8,23 @@ use std::collections::BTreeMap;
 
 use api::{Autoscaling, EventKind};
 use base::{Durability, UnixMs};
+use protocol::parameters::{NO_PERSISTENCE, PERSISTENCE};
 
 use crate::exclusions::Feature;
-use crate::state::{Command, Rejected, State};
+use crate::state::{Command, Instance, Rejected, Shard, State};
+
+impl Instance {
+    /// Whether its nodes write their data to disk.
+    pub fn has_disk(&self) -> bool {
+        self.params.get(PERSISTENCE).is_none_or(|it| !it.eq_ignore_ascii_case(NO_PERSISTENCE))
+    }
+}
 
 impl State {
+    pub fn has_disk(&self, shard: &Shard) -> bool {
+        self.instances.get(&shard.instance).is_none_or(Instance::has_disk)
+    }
+
     /// Refuses parameters that another feature excludes. Returns a warning for each feature that the parameters disable.
     pub fn check_settings(
         &self,
@@ -33,8 +45,11 @@ impl State {
         }
         let mut changed = instance.clone();
         renew(&mut changed.params, params);
+        if instance.has_disk() && !changed.has_disk() {
+            self.check_may_begin(instance, Feature::NoDisk)?;
+        }
         // Automatic groups move keys, too. All versions must decide alike here, so remnants are no exception.
-        let groups = |it: &crate::state::Instance| it.key_groups_with(|_| it.has_auto_groups());
+        let groups = |it: &Instance| it.key_groups_with(|_| it.has_auto_groups());
         if self.uses(instance, Feature::Migration) && groups(&changed) != groups(instance) {
             self.check_may_begin(instance, Feature::KeyGroups)?;
         }
@@ -62,6 +77,9 @@ impl State {
         renew(&mut instance.params, params);
         renew(&mut settings.users, users);
         settings.note(at, what, by);
+        if !instance.has_disk() {
+            self.give_up_backup(at, name, "the instance has no disk any more")?;
+        }
         let message = format!("settings of {name}: {what}; by {by}");
         Ok(Some(self.leave_instance_event(at, EventKind::Preferred, name, message)))
     }

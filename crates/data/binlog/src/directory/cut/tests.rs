@@ -115,7 +115,14 @@ fn a_crash_between_any_two_steps_of_a_start_over_leaves_the_old_log_or_the_new_o
         if steps > 1 {
             let checkpoint = directory.name_image(&image, position).unwrap();
             if steps > 2 {
-                directory.commit_start(checkpoint, history.clone(), &discarded).unwrap();
+                directory
+                    .commit_start(
+                        checkpoint.position,
+                        Some(checkpoint),
+                        history.clone(),
+                        &discarded,
+                    )
+                    .unwrap();
             }
         }
         if steps > 3 {

@@ -6,7 +6,7 @@ use base::{RedisVersion, UnixMs};
 use binlog::{Margin, Retention, SyncPolicy};
 use net::{Backend, TlsOptions};
 use protocol::memory::ClientBound;
-use protocol::parameters::{OutputLimit, Values};
+use protocol::parameters::{NO_PERSISTENCE, OutputLimit, PERSISTENCE, Values};
 use store::evict::Policy;
 use store::{Access, Thresholds};
 
@@ -147,6 +147,8 @@ pub struct Settings {
     pub appendfsync: AppendFsync,
     /// Nothing is written to disk but by SAVE.
     pub is_volatile: bool,
+    /// A node of an instance writes its data to disk.
+    pub has_disk: bool,
     pub save_points: Vec<SavePoint>,
     /// A checkpoint is made when the log behind the newest one is so large (bytes) ...
     pub auto_checkpoint_bytes_min: u64,
@@ -535,6 +537,7 @@ impl Settings {
                 false => AppendFsync::No,
             },
             is_volatile: !values.is_on("appendonly"),
+            has_disk: values.text(PERSISTENCE) != NO_PERSISTENCE,
             save_points: read_save_points(values.text("save")),
             auto_checkpoint_bytes_min: values.number("auto-aof-rewrite-min-size"),
             auto_checkpoint_percentage: values.number("auto-aof-rewrite-percentage"),

@@ -228,6 +228,11 @@ impl Keyspace {
         }
     }
 
+    /// `false`: the node belongs to an instance without a disk.
+    pub(crate) fn takes_checkpoints(&self) -> bool {
+        self.log.as_ref().is_none_or(|log| log.log().takes_checkpoints())
+    }
+
     /// Whether the log takes more at the moment, and why not.
     pub fn log_health(&self) -> Health {
         self.log.as_ref().map_or(Health::Sound, |log| log.log().health())

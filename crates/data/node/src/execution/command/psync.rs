@@ -161,6 +161,7 @@ fn is_settled(cx: &NodeContext<'_>) -> Result<bool, Stop> {
     if cx.node.follower.is_link_down() {
         return Err(NO_MASTER_LINK.into());
     }
+    super::server::require_disk(cx)?;
     Ok(cx.command.session.is_replica())
 }
 

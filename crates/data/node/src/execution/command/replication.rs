@@ -96,6 +96,9 @@ fn waitaof(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         replicas.ok_or(ErrorReply::new("ERR value is out of range, must be positive"))?;
     let timeout_ms = timeout_ms(args, 3, cx.command.keys.now())?;
     refuse_replica(cx, "WAITAOF")?;
+    if local || replicas > 0 {
+        super::server::require_disk(cx)?;
+    }
     let op = written_op(cx);
     wait_for(cx, Quorum { op, local, replicas, is_durable: true }, timeout_ms)
 }

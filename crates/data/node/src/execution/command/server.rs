@@ -8,7 +8,7 @@ use super::{
 use crate::basics::clock::wall_clock_micros;
 use crate::basics::config::ShutdownWords;
 use crate::context::script;
-use crate::persistence::checkpoint::{CANCELLED, SaveKind, Saving};
+use crate::persistence::checkpoint::{CANCELLED, NO_DISK, SaveKind, Saving};
 use crate::persistence::requests::Settled;
 use crate::server::info;
 use crate::server::node::Node;
@@ -70,6 +70,7 @@ enum Order {
 
 /// Asks for a checkpoint; refused when one of its kind is on its way.
 fn want_save(cx: &mut NodeContext<'_>, kind: SaveKind) -> Result<Order, Stop> {
+    require_disk(cx)?;
     match cx.node.checkpointer.saving {
         Saving::Idle if cx.command.keys.log().is_none() => {
             Err(error("ERR This node keeps its data in memory only"))
@@ -86,6 +87,14 @@ fn want_save(cx: &mut NodeContext<'_>, kind: SaveKind) -> Result<Order, Stop> {
             cx.node.checkpointer.saving = Saving::Wanted(kind);
             Ok(Order::Begins)
         }
+    }
+}
+
+/// Refuses a command that needs files.
+pub(super) fn require_disk(cx: &NodeContext<'_>) -> CmdResult {
+    match cx.command.keys.takes_checkpoints() {
+        true => Ok(()),
+        false => Err(ErrorReply::from(format!("ERR {NO_DISK}")).into()),
     }
 }
 

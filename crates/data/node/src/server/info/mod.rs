@@ -314,7 +314,10 @@ fn persistence(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("rdb_last_cow_size", 0);
     out.field("rdb_last_load_keys_expired", node.env.facts.keys_expired_at_load);
     out.field("rdb_last_load_keys_loaded", node.env.facts.keys_loaded);
-    out.field("aof_enabled", 1);
+    out.field(
+        "aof_enabled",
+        u8::from(node.replication.is_none() || node.env.config.settings().has_disk),
+    );
     out.field("aof_rewrite_in_progress", u8::from(is_rewriting));
     let is_scheduled = node.checkpointer.save_next == Some(SaveKind::Rewrite);
     out.field("aof_rewrite_scheduled", u8::from(is_scheduled));

@@ -13,7 +13,7 @@
 //! - The mark of a comparison stands in the stream right after the op of which the digests are taken.
 //! - While commands are held, nobody gets an image: what a taking master has by then may be all that there is a moment later.
 
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -23,6 +23,7 @@ use base::{Grouping, OpId, Position, SlotSet};
 use binlog::{Consumer, Log, ReadError, Records, Room, Step};
 use net::{Detached, Token, WriteHalf};
 use replication::clocks::SharedClock;
+use replication::image_pipe::{OrderedImage, PendingImage};
 use replication::slots::{SlotsAnswer, SlotsRequest};
 use replication::snapshot_queue::SnapshotQueue;
 use store::{Access, Thresholds};
@@ -38,7 +39,6 @@ use super::filter::{self, Untold};
 use crate::basics::clock::{Clock, monotonic_clock};
 use crate::data::keyspace::Keyspace;
 use crate::data::scrub::SlotsWalk;
-use crate::persistence::checkpoint::{PendingImage, SlotsImage};
 use crate::persistence::parts::Surroundings;
 use crate::roles::Replication;
 
@@ -481,22 +481,20 @@ impl Sender {
 
     /// Waits for the image and sends its keys. Returns the position of the image.
     fn send_image(&mut self, pending: &PendingImage) -> Result<Position, SendError> {
-        let SlotsImage { mut file, position } = loop {
+        let OrderedImage { mut source, position, bytes } = loop {
             self.keep_alive()?;
             if let Some(outcome) = pending.wait(HEARTBEAT) {
                 break outcome.map_err(SendError::NoImage)?;
             }
         };
-        let mut extract =
-            Extract::new(&self.grouping, self.about, position, file.metadata()?.len());
-        let mut chunk = vec![0; READ_BYTES];
+        let mut extract = Extract::new(&self.grouping, self.about, position, bytes);
+        let mut chunk = Vec::new();
         loop {
-            let count = file.read(&mut chunk)?;
-            if count == 0 {
+            if !source.read(&mut chunk, READ_BYTES, HEARTBEAT)? {
                 return Err(SendError::Image("it is cut off".to_owned()));
             }
             let is_complete =
-                extract.feed(&chunk[..count], &mut |records: &[u8]| self.send_part(records))?;
+                extract.feed(&chunk, &mut |records: &[u8]| self.send_part(records))?;
             self.given.sent.store(extract.keys, Ordering::Relaxed);
             self.keep_alive()?;
             if is_complete {
