@@ -76,7 +76,8 @@ impl Deployment {
     /// That backup would disturb a measurement.
     pub(super) fn start_undisturbed(lab: &Lab, setup: Setup) -> Result<Deployment> {
         let new = Deployment::start(lab, setup)?;
-        if let Some(site) = new.site.as_ref().filter(|_| lab.size != Size::Quick) {
+        let is_backed_up = lab.size != Size::Quick && !setup.args.contains("--no-disk");
+        if let Some(site) = new.site.as_ref().filter(|_| is_backed_up) {
             ask(&mut site.client(), "SET key value")?;
             within(TIMEOUT, QUIET_TIME, "the first backup is tested", || {
                 let backups = site.get("/v1/instances/default/backups")?;

@@ -17,6 +17,8 @@ pub(super) struct Usage {
     pub(super) main_thread_cpu: f64,
     /// Voluntary context switches of the threads that still exist.
     pub(super) sleeps: f64,
+    /// Bytes that go to a disk, in whole pages. Files on tmpfs do not count.
+    pub(super) written: f64,
 }
 
 /// The usage of some processes and of their descendants, at one moment.
@@ -57,6 +59,8 @@ fn usage(pid: u32) -> Usage {
         exact_cpu: thread_files(pid, "schedstat").map(seconds).sum(),
         main_thread_cpu: fs::read_to_string(format!("/proc/{pid}/schedstat")).map_or(0.0, seconds),
         sleeps: thread_files(pid, "status").map(sleeps).sum(),
+        written: fs::read_to_string(format!("/proc/{pid}/io"))
+            .map_or(0.0, |io| number(&io, "write_bytes:")),
     }
 }
 

@@ -1,5 +1,6 @@
 //! The cases, by topic.
 
+mod cache;
 mod cluster;
 mod commands;
 mod flood;
@@ -14,12 +15,13 @@ mod stalls;
 use super::case::Topic;
 
 /// All topics, in the order in which the report shows them.
-pub(super) static ALL: [Topic; 15] = [
+pub(super) static ALL: [Topic; 16] = [
     commands::COMMANDS,
     commands::SWEEP,
     commands::THREADS,
     memory::MEMORY,
     service::SERVICE,
+    cache::CACHE,
     service::WAKES,
     cluster::PROXY,
     cluster::HOT_KEY,

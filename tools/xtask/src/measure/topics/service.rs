@@ -56,6 +56,7 @@ fn service(size: Size) -> Vec<Case> {
         beside_peers("INFO", load("INFO", 33_000, 10_000).after(SET), 1.2),
         beside_peers("SET of 16 KiB", load("SET key:{key} {16K}", 1000, 10_000), 0.9),
         beside_peers("SET of 1 MB", load(set_1mb, 10, 200), 0.9),
+        beside_peers("GET of 16 KiB", load("GET key:{key}", 1000, 60_000).after("SET key:{key} {16K}"), 0.9),
         beside_peers("GET of 1 MB", load("GET key:{key}", 10, 2000).after(set_1mb), 0.9),
         Case::load("SET, 3 shards", &editions(3), set.clone(), &[CPU, SLEEPS])
             .goal(CPU, TimesBest(1.8))

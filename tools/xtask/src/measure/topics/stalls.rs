@@ -37,7 +37,7 @@ const SYNC_ALONE: &str = "full sync without clients, seconds";
 const STEADY_P99_MS: f64 = 10.0;
 const INSTANCE: &str = "/v1/instances/default";
 /// The interval between polls of the progress. Each poll takes CPU time from the clients.
-const POLL: Duration = Duration::from_millis(100);
+pub(super) const POLL: Duration = Duration::from_millis(100);
 
 fn cases(size: Size) -> Vec<Case> {
     let setups = [REDIS_7, POLLUX].map(|setup| setup.shaped(Shape::Standard));
@@ -102,7 +102,7 @@ fn phases(lab: &Lab, setup: Setup, write: &str, read: &str, keys: u64) -> Result
     Ok(figures)
 }
 
-fn pause(ms: u64) -> impl Fn() -> Result<()> {
+pub(super) fn pause(ms: u64) -> impl Fn() -> Result<()> {
     move || {
         sleep(Duration::from_millis(ms));
         Ok(())
@@ -110,7 +110,7 @@ fn pause(ms: u64) -> impl Fn() -> Result<()> {
 }
 
 /// Finds the highest steady rate in commands a second, by bisection between 0 and the rate of clients that never pause.
-fn highest_steady_rate(load: &mut PacedLoad, step_ms: u64) -> Result<f64> {
+pub(super) fn highest_steady_rate(load: &mut PacedLoad, step_ms: u64) -> Result<f64> {
     let (mut low, mut high) = (0.0, load.during(pause(step_ms))?.rate());
     for _ in 0..6 {
         let middle = (low + high) / 2.0;
@@ -144,7 +144,7 @@ fn save(pair: &Deployment) -> Result<()> {
 }
 
 /// Empties the replica, and waits until the replica is in sync again.
-fn full_sync(pair: &Deployment) -> Result<()> {
+pub(super) fn full_sync(pair: &Deployment) -> Result<()> {
     if pair.setup.is_pollux() {
         return full_sync_of_instance(pair.site());
     }
@@ -201,7 +201,7 @@ fn clean_up(pair: &Deployment) -> Result<()> {
 
 /// Lowers the priority of the replica and the config server, which would run on other machines in production.
 /// The agent keeps its priority, or it would renew leases too late.
-fn give_priority_to_master(pair: &Deployment) -> Result<()> {
+pub(super) fn give_priority_to_master(pair: &Deployment) -> Result<()> {
     if !pair.setup.is_pollux() {
         return run_when_idle(pair.replicas[0].child.id());
     }
