@@ -66,7 +66,7 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (Migration, Excludes, RestoreInPlace, "the migration would copy the restored keys to the source"),
     (NoDisk, Excludes, Regions, "a region keeps its log on disk until all other regions have it"),
     (NoDisk, Excludes, Migration, "a restart could lose keys that count as copied"),
-    (NoDisk, Excludes, Import, "the image of the other server is stored on disk"),
+    (NoDisk, Excludes, Import, "the data is stored on disk before it is loaded"),
     (NoDisk, Refuses, Backup, "backups are made of the files of a node"),
     (Migration, Refuses, KeyGroups, "keys must stay in their shards while they are copied"),
     (Scaling, Refuses, Regions, "each slot must stay in its shard while it becomes global"),

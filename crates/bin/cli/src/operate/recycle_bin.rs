@@ -26,7 +26,7 @@ pub(super) async fn delete_as_asked(args: &args::Delete) -> Result<()> {
         let what = match (args.now, args.deleted) {
             (true, _) => format!("remove instance {name} with all its data, for good"),
             (_, true) => format!("remove what is left of the deleted instance {name}, for good"),
-            _ => format!("delete instance {name}; its data would be kept for 7 days"),
+            _ => format!("delete instance {name}; its data on disk would be kept for 7 days"),
         };
         bail!(Trouble::usage(format!("this would {what}"), "say --yes if that is meant"));
     }

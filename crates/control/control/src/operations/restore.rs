@@ -141,10 +141,12 @@ async fn find(
     let RestoreRequest { target, cluster, timeline, shard_ops, .. } = request;
     let (instance, shard_ops) = (name.to_owned(), shard_ops.clone());
     let mut origin = Origin { cluster: *cluster, instance, timeline: *timeline, shard_ops };
-    let (present, Backups { since, policy, .. }) = runner.controller.with(|state, _, _| {
-        let present = state.instances.get(name).and_then(|it| state.newest_whole_timeline(it));
-        (present, state.backups_of(name))
-    })?;
+    let (present, has_disk, Backups { since, policy, .. }) =
+        runner.controller.with(|state, _, _| {
+            let instance = state.instances.get(name);
+            let present = instance.and_then(|it| state.newest_whole_timeline(it));
+            (present, instance.is_none_or(|it| it.has_disk()), state.backups_of(name))
+        })?;
     let is_own = cluster.is_none() && request.store.is_none();
     if is_own && timeline.is_none_or(|timeline| Some(timeline) == present) {
         until_archived(runner, target, now).await?;
@@ -172,6 +174,11 @@ async fn find(
     warnings.extend(newer.iter().map(|key_id| unread_data(name, key_id.as_deref())));
     if matches!(target, Target::Newest | Target::At(_)) {
         warnings.extend(went_on_elsewhere(runner, store, &joined.plan)?);
+    }
+    if waits && !has_disk {
+        warnings.push(format!(
+            "{name} has no disk, so this is not its present data, but the end of its archive"
+        ));
     }
     let others = joined.plan.notes.other_clusters.iter().map(ToString::to_string);
     let others = others.collect::<Vec<String>>().join(", ");

@@ -11,6 +11,7 @@ use api::{
     Usage,
 };
 use base::clock;
+use planner::exclusions::Feature;
 use planner::instances::fit;
 use planner::migration::model::MigrationChange;
 use planner::migration::orders;
@@ -30,6 +31,11 @@ pub(super) async fn check(runner: &Runner, request: &RestoreFile) -> Result<(), 
     let (controller, name, new) = (&runner.controller, runner.name(), stand_in(runner.name()));
     let RestoreFile { source, at_ms, bytes, force, dry_run, .. } = request.clone();
     runner.check_recent("nothing was changed")?;
+    let may_import = |state: &State| {
+        let instance = runner.instance(state)?;
+        state.check_may_begin(instance, Feature::Import).map_err(|it| conflict(it.to_string()))
+    };
+    may_import(&controller.consensus.state())?;
     runner.until_workers_report().await?;
     let server = OldServer::from(source);
     let survey = survey(runner, &server).await?;

@@ -47,7 +47,7 @@ pub(super) fn has_nothing(state: &Desired, observed: &Observed, name: &str) -> b
     let seen = observed.nodes.values().filter_map(|seen| seen.state.as_ref());
     let mut seen = seen.filter(|node| instance.shards.contains(&node.shard));
     let has_data = state.has_data(instance) || seen.any(|node| node.opid > 0);
-    instance.deleting || is_copy || !has_data
+    instance.deleting || is_copy || !has_data || !instance.has_disk()
 }
 
 /// Waits until the archive has the last writes of an instance that is about to be removed. Returns a warning if writes may be missing.

@@ -337,7 +337,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("notify-keyspace-events", Kind::Events, "").about("which changes of keys are published in `__keyspace@<db>__:<key>` (`K`) and `__keyevent@<db>__:<event>` (`E`), by class as in Redis; `d` is accepted and means nothing"),
     row("oom-score-adj", Kind::Choice(&["no", "yes", "relative", "absolute"]), "no").about("`relative` (or `yes`) and `absolute`: the process gets the value of `oom-score-adj-values` for its role"),
     row("oom-score-adj-values", Kind::OomScores, "0 200 800").about("scores of a master and of a replica; the third is for children, which there are none of"),
-    row("persistence", Kind::Choice(&["disk", "none"]), "disk").needs(Capability::NoDisk).about("Pollux only: with `none`, the nodes of an instance keep their data in memory alone, [as a cache](../guides/cache.md). `pollux server` does that with `appendonly no` and `save \"\"`"),
+    row("persistence", Kind::Choice(&["disk", "none"]), "disk").protected().needs(Capability::NoDisk).about("Pollux only: with `none`, the nodes of an instance keep their data in memory alone, [as a cache](../guides/cache.md). `pollux server` does that with `appendonly no` and `save \"\"`"),
     row("pidfile", TEXT, "").at_start().about("file that `pollux server` writes its process id to; with `daemonize` /var/run/redis.pid"),
     row("port", PORT, "6379").about("port of `pollux server`; 0: any free one, or with `unixsocket` none"),
     row("proc-title-template", TEXT, "{title} {listen-addr} {server-mode}").about("no effect: the title stays"),

@@ -62,6 +62,8 @@ fn a_cache_keeps_its_data_through_failovers_and_gets_a_disk() {
     site.wait_ready();
     assert_eq!(DATA.missing(&mut site.client()), 0, "{}", site.everything_printed());
 
+    let refused = site.client().call(&[b"CONFIG", b"SET", b"persistence", b"none"]).unwrap();
+    assert!(matches!(refused, Response::Error(_)), "a client has removed the disk");
     site.run_line("instance set default --no-disk --yes");
     until("the files are gone", || data_files(&site).is_empty());
     assert_eq!(DATA.missing(&mut site.client()), 0);

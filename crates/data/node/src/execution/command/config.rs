@@ -29,11 +29,13 @@ fn get(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     // The node of an instance has its port from the cluster, not from its parameters.
     let port = cx.node.client_port().map(|port| port.to_string());
     let has_shards = cx.node.sharding.is_some();
+    let has_no_disk = cx.node.instance.is_some() && !cx.node.env.config.settings().has_disk;
     cx.command.reply.map(found.len());
     for (name, value) in found {
         let value: &str = match &port {
             Some(port) if name.eq_ignore_ascii_case("port") => port,
             _ if has_shards && name.eq_ignore_ascii_case("cluster-enabled") => "yes",
+            _ if has_no_disk && name.eq_ignore_ascii_case("appendonly") => "no",
             _ => &value,
         };
         cx.command.reply.bulk(name.as_bytes());
