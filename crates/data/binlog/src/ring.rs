@@ -87,10 +87,11 @@ impl Shared {
 
     /// Counts the ops up to `last` as written and durable, so that nobody waits for them.
     pub(crate) fn pass_over(&self, last: u64) {
+        let durable = self.progress.reached(Barrier::Durable);
         for barrier in [Barrier::Written, Barrier::Durable] {
             self.progress.advance(barrier, last);
         }
-        self.sync.poke();
+        self.sync.wake_waiters_after(durable);
         self.shrink_ring();
     }
 

@@ -90,6 +90,13 @@ impl SyncQueue {
         self.news.notify_all();
     }
 
+    /// Like [`poke`](Self::poke), but only if a thread waits for an op after `opid`.
+    pub(crate) fn wake_waiters_after(&self, opid: u64) {
+        if self.lock().forced > opid {
+            self.news.notify_all();
+        }
+    }
+
     pub(crate) fn wait_durable(&self, progress: &Progress, opid: u64) -> bool {
         let mut state = self.lock();
         loop {

@@ -23,7 +23,7 @@ use crate::environment::Environment;
 use crate::expire::{Expiring, ExpiryIndex};
 use crate::indexes::Indexes;
 use crate::load::{Batch, Seat};
-use crate::slots::{Place, Slots};
+use crate::slots::{Id, Place, Slots};
 use crate::snapshot::StrandId;
 use crate::value::{Body, Kind};
 
@@ -192,10 +192,11 @@ impl Db {
         &'d self,
         rng: &mut Rng,
         count: usize,
-        mut visit: impl FnMut(&'d Entry),
+        visit: impl FnMut(&'d Entry),
     ) {
-        let visit = |id| Expiring::Keys.with_id(&self.slots, id).for_each(&mut visit);
-        self.volatile.sample(rng, count, visit);
+        let mut ids = Vec::with_capacity(count);
+        self.volatile.sample(rng, count, |id| ids.push(id));
+        self.visit_volatile(&ids, visit);
     }
 
     /// As [`sample`](Self::sample), among the keys that expire first.
@@ -203,10 +204,19 @@ impl Db {
         &'d self,
         rng: &mut Rng,
         count: usize,
-        mut visit: impl FnMut(&'d Entry),
+        visit: impl FnMut(&'d Entry),
     ) {
-        let visit = |id| Expiring::Keys.with_id(&self.slots, id).for_each(&mut visit);
-        self.volatile.sample_earliest(rng, count, visit);
+        let mut ids = Vec::with_capacity(count);
+        self.volatile.sample_earliest(rng, count, |id| ids.push(id));
+        self.visit_volatile(&ids, visit);
+    }
+
+    /// Fetches the keys with these ids in stages, so that their cache misses overlap.
+    fn visit_volatile<'d>(&'d self, ids: &[Id], visit: impl FnMut(&'d Entry)) {
+        ids.iter().for_each(|id| self.prefetch_table(id.near().slot));
+        ids.iter().for_each(|id| self.prefetch_bucket(id.near()));
+        ids.iter().for_each(|id| _ = self.prefetch_entry(id.near()));
+        ids.iter().flat_map(|id| Expiring::Keys.with_id(&self.slots, *id)).for_each(visit);
     }
 
     /// The keys with an expiry, or the hashes that have a field with a deadline.

@@ -7,6 +7,8 @@
 //! The pool outlives a single eviction, so that good candidates that were met once are not forgotten: sampling
 //! 5 keys with a pool comes close to true LRU. Nothing is removed here; the caller turns the victim
 //! into a Delete.
+//!
+//! A sample costs mostly waits for memory. So a large store is sampled for several victims at once, and those waits overlap.
 
 use std::sync::Arc;
 
@@ -21,6 +23,10 @@ use crate::store::Store;
 const POOL_KEYS_MAX: usize = 16;
 /// Rounds of sampling for one victim; a round finds none only if no key qualifies or chance is unkind.
 const ROUNDS_MAX: u32 = 16;
+/// The victims that one round samples for, if at least [`BATCH_KEYS_MIN`] keys may go.
+const BATCH_VICTIMS: usize = 4;
+/// Among fewer keys, each new key may be the best victim.
+const BATCH_KEYS_MIN: usize = 512;
 /// Volatile keys that a random policy draws to find one in the slots that it may look at.
 const DRAWS_IN_SLOTS: usize = 32;
 
@@ -140,6 +146,8 @@ struct Candidate {
 pub struct Evictor {
     /// By merit, the best last. At most [`POOL_KEYS_MAX`].
     pool: Vec<Candidate>,
+    /// The victims that the last round has sampled for, and that are not chosen yet.
+    sampled_ahead: usize,
     policy: Policy,
     /// Database that a random policy looks at next.
     next_db: u16,
@@ -206,43 +214,64 @@ impl Evictor {
     }
 
     fn best(&mut self, store: &Store, samples: usize, rng: &mut Rng) -> Option<Victim> {
+        if self.sampled_ahead > 0
+            && let Some(victim) = self.take_best(store)
+        {
+            self.sampled_ahead -= 1;
+            return Some(victim);
+        }
         // Most databases have no key that may go, and often none has: then nothing is worth a round.
-        let is_eligible = |number: &u16| {
+        let is_volatile = self.policy.is_volatile();
+        let keys = |number: &u16| {
             let db = store.db(*number);
-            if self.policy.is_volatile() { db.volatile_len() > 0 } else { !db.is_empty() }
+            if is_volatile { db.volatile_len() } else { db.len() }
         };
-        let eligible: Vec<u16> = (0..store.databases()).filter(is_eligible).collect();
+        let eligible: Vec<u16> = (0..store.databases()).filter(|it| keys(it) > 0).collect();
+        let is_large = eligible.iter().map(keys).sum::<usize>() >= BATCH_KEYS_MIN;
+        let victims = if is_large { BATCH_VICTIMS } else { 1 };
+        self.sampled_ahead = victims - 1;
         let rounds = if eligible.is_empty() { 0 } else { ROUNDS_MAX };
-        for _ in 0..rounds {
-            for &number in &eligible {
-                self.sample(store, number, samples, rng);
-            }
-            while let Some(candidate) = self.pool.pop() {
-                if self.is_there(store, &candidate.victim) {
-                    return Some(candidate.victim);
-                }
+        (0..rounds).find_map(|_| {
+            eligible.iter().for_each(|number| self.sample(store, *number, samples * victims, rng));
+            self.take_best(store)
+        })
+    }
+
+    /// The best candidate that is still there, and was not used since its sample.
+    fn take_best(&mut self, store: &Store) -> Option<Victim> {
+        while let Some(Candidate { merit, victim }) = self.pool.pop() {
+            // `databases` cannot shrink while a store lives.
+            let is_victim = store.db(victim.db).get(&victim.key).is_some_and(|entry| {
+                (!self.policy.is_volatile() || entry.expiry().is_some())
+                    && self.policy.merit(entry, store.access()) >= merit
+            });
+            if is_victim && self.may_go(store, &victim.key) {
+                return Some(victim);
             }
         }
         None
     }
 
     fn sample(&mut self, store: &Store, number: u16, samples: usize, rng: &mut Rng) {
-        let db = store.db(number);
-        let (policy, access, slots) = (self.policy, store.access(), self.slots.clone());
-        let mut offer = |entry: &Entry| {
-            if self.may_go(store, entry.key()) {
-                self.offer(number, entry, policy.merit(entry, access));
-            }
+        let (db, mut entries) = (store.db(number), Vec::with_capacity(samples));
+        let mut fetch = |entry| {
+            Entry::prefetch(entry);
+            entries.push(entry);
         };
-        match slots {
+        match &self.slots {
             // Where all of the earliest keys must stay, the sample below finds other keys.
-            _ if policy == Policy::VolatileTtl => {
-                db.sample_earliest(rng, samples, &mut offer);
-                db.sample_volatile(rng, samples, offer);
+            _ if self.policy == Policy::VolatileTtl => {
+                db.sample_earliest(rng, samples, &mut fetch);
+                db.sample_volatile(rng, samples, fetch);
             }
-            _ if policy.is_volatile() => db.sample_volatile(rng, samples, offer),
-            Some(slots) => db.sample_in(&slots, rng, samples, offer),
-            None => db.sample(rng, samples, offer),
+            _ if self.policy.is_volatile() => db.sample_volatile(rng, samples, fetch),
+            Some(slots) => db.sample_in(slots, rng, samples, fetch),
+            None => db.sample(rng, samples, fetch),
+        }
+        for entry in entries {
+            if self.may_go(store, entry.key()) {
+                self.offer(number, entry, self.policy.merit(entry, store.access()));
+            }
         }
     }
 
@@ -261,12 +290,5 @@ impl Evictor {
         if is_full {
             self.pool.remove(0);
         }
-    }
-
-    fn is_there(&self, store: &Store, victim: &Victim) -> bool {
-        // `databases` cannot shrink while a store lives.
-        let entry =
-            store.db(victim.db).get(&victim.key).filter(|_| self.may_go(store, &victim.key));
-        entry.is_some_and(|entry| !self.policy.is_volatile() || entry.expiry().is_some())
     }
 }

@@ -59,6 +59,14 @@ impl Place {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Id(pub(crate) u64);
 
+impl Id {
+    /// The slot, with the lowest hash that this id may stand for.
+    pub(crate) fn near(self) -> Place {
+        let slot = Slot::new(((self.0 & UNKNOWN_BITS) >> 8) as u16).expect("a slot has 14 bits");
+        Place { slot, hash: self.0 & !UNKNOWN_BITS }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Slots {
     /// Empty, or [`GROUPS`] long.
@@ -207,10 +215,10 @@ impl Slots {
     }
 
     /// The entries that have this id: one, as a rule.
-    pub(crate) fn with_id(&self, Id(id): Id) -> impl Iterator<Item = &Entry> {
-        let slot = Slot::new(((id & UNKNOWN_BITS) >> 8) as u16).expect("a slot has 14 bits");
+    pub(crate) fn with_id(&self, id: Id) -> impl Iterator<Item = &Entry> {
+        let Place { slot, hash: lowest } = id.near();
         // The unknown bits may decide between two buckets.
-        let (lowest, highest) = (id & !UNKNOWN_BITS, id | UNKNOWN_BITS);
+        let highest = lowest | UNKNOWN_BITS;
         self.table(slot)
             .into_iter()
             .filter(|table| !table.is_empty())

@@ -62,6 +62,21 @@ fn the_least_recently_used_go_first() {
 }
 
 #[test]
+fn a_key_that_is_used_after_its_sample_stays() {
+    let (mut store, mut evictor, mut rng) = (filled(false), Evictor::default(), Rng::new(4));
+    let mut evict = |store: &mut Store| {
+        let victim = evictor.victim(store, Policy::AllkeysLru, 64, &mut rng).unwrap();
+        store.apply(victim.db, &Effect::Delete { key: &victim.key }).unwrap();
+        u64::from_le_bytes((*victim.key).try_into().unwrap())
+    };
+    assert!(evict(&mut store) < KEYS / 2);
+    for key in (0..KEYS / 2).map(u64::to_le_bytes) {
+        store.touch(0, Place::of(&key), &key, Use::Read);
+    }
+    assert!((0..10).all(|_| evict(&mut store) >= KEYS / 2));
+}
+
+#[test]
 fn the_least_recently_modified_go_first() {
     for (policy, expected) in [(Policy::AllkeysLrm, b"a"), (Policy::VolatileLrm, b"b")] {
         let mut store = Store::new(1, store::Graveyard::immediate(), Rng::new(1));
