@@ -33,7 +33,7 @@ pub struct CutOffer {
     pub slots_at_digests: Option<usize>,
     /// The shard has waited for a cut for too long.
     pub is_overdue: bool,
-    /// The digests are of a time before a scaling, and new ones are needed.
+    /// The digests are of a time before a scaling or before the archive, and new ones are needed.
     pub needs_digests: bool,
 }
 

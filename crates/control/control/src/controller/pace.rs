@@ -33,7 +33,7 @@ impl Pace {
         Duration::from_millis((self.0 / 5).clamp(100, 500))
     }
 
-    /// The same while a shard of the host needs a new master. After the loss of a zone, most hosts of a fleet have such a shard.
+    /// How long a report waits while a shard of its host needs a new master, as on most hosts after the loss of a zone.
     pub(crate) fn park_in_failover(self) -> Duration {
         Duration::from_millis((self.0 / 10).clamp(10, 400))
     }

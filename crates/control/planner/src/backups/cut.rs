@@ -127,7 +127,7 @@ pub(crate) fn holds_shards(desired: &State, observed: &Observed, instance: &Inst
     })
 }
 
-/// Orders new digests where a scaling has overtaken a backup: a new shard has none, or the last shard has got slots since.
+/// Orders new digests if a new shard has none, if the last shard has got slots since, or if an archive begins after them.
 pub(super) fn retry(
     desired: &State,
     observed: &Observed,
@@ -143,7 +143,7 @@ pub(super) fn retry(
     (is_overtaken && is_due).then(|| BackupChange::Retry {
         instance: instance.name.clone(),
         id: ordered.id.clone(),
-        why: "the number of shards has changed".to_owned(),
+        why: "the number of shards has changed, or an archive has just begun".to_owned(),
     })
 }
 

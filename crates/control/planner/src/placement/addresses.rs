@@ -75,7 +75,7 @@ pub(crate) fn place(endpoint: &str, host: &Host) -> Option<SocketAddr> {
     place_at(endpoint, || host.place.address)
 }
 
-/// The same for a host with this address.
+/// Where the master listens while it is on the host with this address.
 pub(crate) fn place_at(
     endpoint: &str,
     host: impl FnOnce() -> Option<IpAddr>,

@@ -43,7 +43,7 @@ pub(super) struct Pending {
     since_ms: UnixMs,
     /// From the moment in which the digests are in the archive.
     ends: Option<Ends>,
-    /// The instance has lost its other shards since the digests were taken.
+    /// The digests are older than the archive, or the instance has lost its other shards since they were taken.
     needs_digests: bool,
 }
 
@@ -119,7 +119,10 @@ impl Archiver {
     /// The cuts at which the ordered backup can end.
     pub(super) fn cut_offer(&self) -> Option<CutOffer> {
         let Pending { id, ends, needs_digests, .. } = self.backup.as_ref()?;
-        let ends = ends.as_ref()?;
+        let Some(ends) = ends else {
+            let request = CutOffer { id: id.clone(), needs_digests: true, ..CutOffer::default() };
+            return needs_digests.then_some(request);
+        };
         Some(CutOffer {
             id: id.clone(),
             cuts: ends.cuts.iter().map(|cut| (cut.number, cut.slots.len())).collect(),
@@ -132,6 +135,7 @@ impl Archiver {
     pub(super) fn find_digests(&mut self, survey: &Survey) -> Result<(), TransferError> {
         if let Some(pending) = self.backup.as_mut().filter(|pending| pending.digests.is_none()) {
             pending.digests = pending.search.look(survey)?;
+            pending.needs_digests &= pending.digests.is_none();
         }
         Ok(())
     }
@@ -225,10 +229,10 @@ impl Archiver {
         })
     }
 
-    /// The archive begins after these digests. The next ones may do.
+    /// The archive begins after these digests, so the config servers are asked for new ones.
     fn wait_for_next(&mut self, digests: &Digests) -> TransferError {
         let id = self.backup.as_mut().map(|pending| {
-            (pending.digests, pending.ends) = (None, None);
+            (pending.digests, pending.ends, pending.needs_digests) = (None, None, true);
             pending.id.clone()
         });
         let (id, op) = (id.unwrap_or_default(), digests.of);

@@ -51,11 +51,10 @@ fn a_cache_keeps_its_data_through_failovers_and_gets_a_disk() {
     assert!(refused.contains("instance set default --disk"), "{refused}");
 
     site.run_line("instance set default --disk");
+    // The backup may be ordered before the first checkpoint.
+    site.run_line("backup create default");
     until("both checkpoints", || {
         data_files(&site).iter().filter(|it| it.ends_with(".rdb")).count() >= 2
-    });
-    site.wait_instance("default", "a verified backup", |it| {
-        it["recovery"]["newest_verified"].is_u64()
     });
     site.stop();
     site.up(&[]);
