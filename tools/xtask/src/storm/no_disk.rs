@@ -12,7 +12,7 @@ use serde_json::Value;
 use testkit::client::{Client, Response};
 use testkit::cluster::list;
 
-use super::operations::erase;
+use super::operations::{erase, failover_of};
 use super::operator::Operator;
 use super::{Storm, locked};
 
@@ -62,7 +62,11 @@ pub(super) fn run(operator: &mut Operator<'_>, port: u16) -> Result<()> {
 
 fn step(operator: &mut Operator<'_>) -> Result<()> {
     match operator.random.between(0, 4) {
-        0 => operator.command(&format!("instance failover {CACHE}")),
+        0 => failover_of(operator, |operator| {
+            let status = operator.json("status")?;
+            let cache = list(&status["instances"]).iter().find(|it| it["name"] == CACHE);
+            cache.cloned().context("the status lacks the cache")
+        }),
         1 => {
             // Until its first checkpoint, an instance with a disk would ask the operator about a loss.
             let _no_faults = operator.hold_machines();

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
 use testkit::bank::Bank;
 use testkit::client::{Client, Response};
 use testkit::cluster::list;
@@ -299,12 +300,21 @@ fn fail_back(operator: &mut Operator<'_>) -> Result<()> {
 }
 
 pub(super) fn failover(operator: &mut Operator<'_>) -> Result<()> {
+    failover_of(operator, Operator::look)
+}
+
+/// Moves one master of the instance whose status `look` gives.
+pub(super) fn failover_of<'s>(
+    operator: &mut Operator<'s>,
+    look: impl Fn(&mut Operator<'s>) -> Result<Value>,
+) -> Result<()> {
     operator.insist(|operator| {
-        let status = operator.look()?;
+        let status = look(operator)?;
+        let name = status["name"].as_str().context("no instance")?;
         let shard = operator.random.pick(list(&status["shards"]));
         let replica = list(&shard["nodes"]).iter().find(|node| node["id"] != shard["master"]);
         let target = replica.and_then(|node| node["id"].as_str()).context("no replica")?;
-        let line = format!("instance failover {INSTANCE} --target {target}");
+        let line = format!("instance failover {name} --target {target}");
         operator.storm.log(format_args!("pollux {line}"));
         operator.run(&line).map(drop)
     })
