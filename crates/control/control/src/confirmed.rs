@@ -27,7 +27,7 @@ const SAVE_PAUSE: Duration = Duration::from_secs(1);
 /// A stop does not wait longer than this for a write of the file.
 const CLOSE: Duration = Duration::from_secs(1);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Stored {
     /// The positions of an earlier group do not count: with a takeover, a user has accepted their loss.
     group: Option<GroupId>,
@@ -121,14 +121,18 @@ async fn send(controller: &Controller, newest: watch::Sender<Confirmed>) {
 }
 
 async fn save(controller: &Controller, file: &File, mut changes: watch::Receiver<Confirmed>) {
-    let mut has_failed = false;
+    let (mut has_failed, mut saved) = (false, None);
     while has_failed || changes.changed().await.is_ok() {
-        let shards = changes.borrow_and_update().clone();
-        let written = file.replace(Stored { group: controller.consensus.group(), shards }).await;
-        if let (Err(error), false) = (&written, has_failed) {
-            tracing::warn!(%error, "{FILE} is not written");
+        let mut shards = changes.borrow_and_update().clone();
+        shards.keep_those_on_disk(&controller.consensus.state());
+        let stored = Stored { group: controller.consensus.group(), shards };
+        if saved.as_ref() != Some(&stored) {
+            let written = file.replace(stored.clone()).await;
+            if let (Err(error), false) = (&written, has_failed) {
+                tracing::warn!(%error, "{FILE} is not written");
+            }
+            (has_failed, saved) = (written.is_err(), written.is_ok().then_some(stored));
         }
-        has_failed = written.is_err();
         sleep(SAVE_PAUSE).await;
     }
 }

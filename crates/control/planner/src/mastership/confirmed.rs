@@ -56,6 +56,11 @@ impl Confirmed {
         }
     }
 
+    /// Drops the marks of shards without a disk. They have no disk that could go back in time, and must cause no writes.
+    pub fn keep_those_on_disk(&mut self, desired: &State) {
+        self.0.retain(|id, _| desired.shards.get(id).is_none_or(|shard| desired.has_disk(shard)));
+    }
+
     /// Drops the marks of shards that cannot come back. `desired` may lag, and lack the newest shards.
     pub fn prune(&mut self, desired: &State) {
         let deleted = desired.recycle_bin.values().flat_map(|gone| &gone.shards);
