@@ -107,7 +107,12 @@ fn take_over(machines: &Machines) {
     let begin = Instant::now();
     let output = until_decided(machines, &["b", "--yes"]);
     let [said, error] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
-    assert!(output.status.success() && said.contains("3 of 3 shards"), "{said}{error}");
+    let is_done = output.status.success() && said.contains("3 of 3 shards");
+    assert!(
+        is_done,
+        "{said}{error}{:?}",
+        [["status"], ["events"]].map(|it| machines.pollux_on(B, &it))
+    );
     println!("{said}");
     for port in [STANDARD, SHARDED] {
         call(machines, &[B], port, "SET first v");
