@@ -140,9 +140,10 @@ fn all_commands_get_the_same_replies() {
             let found =
                 duel.run(&Script::generate_for(Some(peer), seed, STEPS)).unwrap().differences;
             assert!(found.is_empty(), "{peer:?}: {}", found[0]);
-            let found = crate::uses::differences(&server.address(), Some(peer), seed);
-            assert!(found.is_empty(), "{peer:?}: {found:#?}");
         }
+        // This comparison comes last, because it changes the settings of the peer.
+        let found = crate::uses::differences(&server.address(), Some(peer), 1);
+        assert!(found.is_empty(), "{peer:?}: {found:#?}");
     }
 }
 
