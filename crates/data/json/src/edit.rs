@@ -128,7 +128,8 @@ impl<'a> Changes<'a> {
         }
     }
 
-    pub(crate) fn fit(&self, root: Json<'_>) -> bool {
+    /// Whether a document with this root takes the changes.
+    pub fn fit(&self, root: Json<'_>) -> bool {
         self.clone()
             .all(|(location, change)| location.resolve(root).is_some_and(|it| change.fits(it)))
     }

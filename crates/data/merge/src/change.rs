@@ -16,6 +16,8 @@
 //! - **Elements.** The write with the latest stamp (its timestamp) wins. DEL, a flush and a write of another type set a
 //!   *floor* for the key: all older elements are removed.
 //!   Expiry and eviction set a floor at the newest write that they have seen.
+//! - **Patches.** A change inside a long string or document names the write that it changes, its *base*. It counts as a write
+//!   of the whole value. A region that lacks the base says so, and gets that value: see `shard/patches.rs`.
 //! - **Counters.** A region adds its increments to a *run*, and sends the total of the run. A SET or a removal names the totals
 //!   that it has seen. A run that is not named, and began below the horizon of that SET or removal, is already part of the
 //!   replaced value. The *horizon* of a change is the stamp up to which its writer knew that all regions had all writes.
@@ -36,6 +38,7 @@ use wire::stream::StreamId;
 
 use crate::amount::Amount;
 use crate::codec::{fields, variants};
+use crate::patch::Patch;
 use crate::plain;
 use crate::sketch::{self, Rank};
 use crate::stamp::{Region, Stamp};
@@ -161,6 +164,28 @@ pub(crate) enum Edit<'a> {
         ids: Vec<StreamId>,
         is_done: bool,
     },
+    /// Changes a part of the value that was written at `base`. This edit and the next two stand alone in their change.
+    Patch {
+        base: Stamp,
+        patch: Patch<'a>,
+    },
+    /// The writer could not apply the patch with this stamp.
+    Miss {
+        element: Element<'a>,
+        patch: Stamp,
+    },
+    /// The whole value that the patch with the stamp `as_of` has made.
+    Restate {
+        element: Element<'a>,
+        value: Bytes<'a>,
+        as_of: Stamp,
+    },
+}
+
+impl Edit<'_> {
+    pub(crate) fn is_about_patches(&self) -> bool {
+        matches!(self, Edit::Patch { .. } | Edit::Miss { .. } | Edit::Restate { .. })
+    }
 }
 
 /// Says why a change was made. A remark never affects the merge, but the receiver may answer with a write.
@@ -197,6 +222,11 @@ impl Change<'_> {
         }
     }
 
+    /// The stamp of the patch that the writer could not apply.
+    pub(crate) fn miss(&self) -> Option<Stamp> {
+        if let [Edit::Miss { patch, .. }] = self.edits[..] { Some(patch) } else { None }
+    }
+
     /// Whether the change removes its key.
     pub fn clears(&self) -> bool {
         self.edits.iter().any(|edit| matches!(edit, Edit::Clear { .. }))
@@ -213,7 +243,10 @@ impl Change<'_> {
     /// About the memory that the change may add (bytes). Zero if the change writes no value.
     pub(crate) fn added_bytes(&self) -> usize {
         let of_edit = |edit: &Edit<'_>| match edit {
-            Edit::Set { value, .. } | Edit::Replace { value, .. } => Some(value.len()),
+            Edit::Set { value, .. } | Edit::Replace { value, .. } | Edit::Restate { value, .. } => {
+                Some(value.len())
+            }
+            Edit::Patch { patch, .. } => Some(patch.bytes().len()),
             Edit::Put { element, value, .. } => Some(element.name.len() + value.len()),
             Edit::Add { element, .. } | Edit::Group { element, .. } => Some(element.name.len()),
             Edit::Push { values, .. } => Some(values.iter().map(|value| value.len() + 1).sum()),
@@ -223,6 +256,7 @@ impl Change<'_> {
             | Edit::Deadline { .. }
             | Edit::Seen { .. }
             | Edit::Ack { .. }
+            | Edit::Miss { .. }
             | Edit::Pull(_) => None,
         };
         let bytes: usize = self.edits.iter().filter_map(of_edit).map(|bytes| bytes + 1).sum();
@@ -242,6 +276,9 @@ impl Change<'_> {
                 self.horizon < *stamp && is_past(stamp) && offsets.end < 1 << OFFSET_BITS
             }
         };
+        let is_unstable = |stamp: &Stamp| self.horizon < *stamp && is_past(stamp);
+        let takes_patches =
+            |it: &Element<'_>| matches!(it.kind, Kind::String | Kind::Json) && it.name.is_empty();
         let is_edit = |edit: &Edit<'_>| match edit {
             Edit::Set { .. } => true,
             Edit::Put { element, value, .. } => plain::is_value(element, value),
@@ -261,6 +298,12 @@ impl Change<'_> {
                     && seen.iter().all(is_past)
             }
             Edit::Ack { ids, .. } => ids.is_sorted(),
+            _ if self.edits.len() > 1 => false,
+            Edit::Patch { base, patch } => is_past(base) && patch.is_sound(),
+            Edit::Miss { element, patch } => takes_patches(element) && is_unstable(patch),
+            Edit::Restate { element, value, as_of } => {
+                takes_patches(element) && plain::is_value(element, value) && is_unstable(as_of)
+            }
         };
         self.horizon < self.stamp && self.edits.iter().all(is_edit)
     }
@@ -284,4 +327,7 @@ variants!(Edit<'a> {
     10 => Raise(ranks),
     11 => Group { element, position, seen },
     12 => Ack { group, ids, is_done },
+    13 => Patch { base, patch },
+    14 => Miss { element, patch },
+    15 => Restate { element, value, as_of },
 });

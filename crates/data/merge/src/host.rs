@@ -28,5 +28,6 @@ pub struct Conflict<'a> {
     /// The field, the member, or the 16 bytes of an ID. Empty for a string.
     pub element: &'a [u8],
     /// The text, the 8 bytes of a score, or the fields and values of an entry, each with its length.
+    /// Of a change inside a long string only the changed bytes, and nothing of a change inside a long document.
     pub lost: &'a [u8],
 }

@@ -13,6 +13,7 @@ use wire::stream::StreamId;
 
 use crate::change::{Bytes, Element, TEXT};
 use crate::host::{Conflict, Host};
+use crate::patch::Patch;
 use crate::plain;
 use crate::sketch::{self, Rank};
 pub(crate) use group::GroupStep;
@@ -49,6 +50,11 @@ pub(crate) enum Step<'c> {
         element: &'c Element<'c>,
         value: &'c [u8],
     },
+    Patch(&'c Patch<'c>),
+    /// This patch has lost against a later write.
+    LostPatch(&'c Patch<'c>),
+    /// This patch wins, but the store lacks its base.
+    Missed(&'c Patch<'c>),
 }
 
 #[derive(Debug)]
@@ -59,6 +65,11 @@ pub(crate) enum ListStep<'c> {
 }
 
 impl Outcome<'_> {
+    /// The element whose patch could not be applied.
+    pub(crate) fn missed(&self) -> Option<Element<'static>> {
+        if let Step::Missed(patch) = self.steps.last()? { Some(patch.element()) } else { None }
+    }
+
     pub(crate) fn carry_out(self, host: &mut dyn Host, db: u16, key: &[u8]) {
         let mut target = Target { host, db, key, at: self.at };
         // The effect that sets a string also sets its deadline.
@@ -81,6 +92,9 @@ impl Outcome<'_> {
                 Step::Group(group, step) => target.change_group(&group, step),
                 Step::Raise(ranks) => target.raise(ranks),
                 Step::Lost { element, value } => target.report(element, value),
+                Step::Patch(patch) => target.patch(patch),
+                Step::LostPatch(patch) => target.report_patch(patch),
+                Step::Missed(_) => {}
             }
         }
         if !ends_with_text && target.entry().is_some_and(|entry| entry.expiry() != self.deadline) {
@@ -122,6 +136,22 @@ impl Target<'_> {
             let (db, key, Element { kind, name }) = (self.db, self.key, element);
             self.host.report(&Conflict { db, key, kind: *kind, element: name, lost });
         }
+    }
+
+    fn report_patch(&mut self, patch: &Patch<'_>) {
+        let (db, key, kind) = (self.db, self.key, patch.element().kind);
+        let lost = if let Patch::Range { bytes, .. } = patch { &bytes[..] } else { &[] };
+        self.host.report(&Conflict { db, key, kind, element: &[], lost });
+    }
+
+    fn patch(&mut self, patch: &Patch<'_>) {
+        let key = self.key;
+        self.apply(&match patch {
+            Patch::Range { offset, bytes } => {
+                Effect::SetRange { key, offset: *offset, value: bytes }
+            }
+            Patch::Document(edit) => Effect::Typed { key, kind: DataType::Json, edit },
+        });
     }
 
     fn keep_only(&mut self, kept: &BTreeSet<Box<[u8]>>) {

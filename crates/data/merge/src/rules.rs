@@ -13,6 +13,7 @@ use wire::stream::{Node, StreamId};
 
 use crate::change::{Bytes, Element, TEXT};
 use crate::key::{Cause, Draft};
+use crate::patch::Patch;
 use crate::plain;
 
 /// What a global instance does with an effect.
@@ -78,9 +79,12 @@ pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
 }
 
 /// Writes an effect with the rule `Merged` into a draft. The effect fits the value.
+///
+/// A change inside a value of at least `patched_min` bytes becomes a patch.
 pub(crate) fn translate<'a>(
     effect: &Effect<'a>,
     cause: Cause,
+    patched_min: usize,
     draft: &mut Draft<'_, 'a>,
 ) -> Result<(), Refusal> {
     let exists = draft.stored.is_some();
@@ -93,9 +97,9 @@ pub(crate) fn translate<'a>(
         Effect::SetString { value, expiry: Expiry::Keep, .. } => {
             draft.put(TEXT.clone(), value, false)
         }
-        Effect::Append { value, .. } => overwrite(draft, None, value)?,
+        Effect::Append { value, .. } => overwrite(draft, None, value, patched_min)?,
         Effect::SetRange { offset, value, .. } if !value.is_empty() => {
-            overwrite(draft, Some(offset), value)?
+            overwrite(draft, Some(offset), value, patched_min)?
         }
         Effect::IncrBy { delta, .. } => draft.add(TEXT.clone(), delta.into()),
         Effect::HashSet { ref pairs, .. } | Effect::HashSetAndKeep { ref pairs, .. } => {
@@ -126,7 +130,9 @@ pub(crate) fn translate<'a>(
         Effect::ListPush { end, ref values, .. } => {
             draft.push(end, values.iter().copied().map(Bytes::Borrowed).collect());
         }
-        Effect::Typed { kind: DataType::Json, edit, .. } => edit_document(draft, edit)?,
+        Effect::Typed { kind: DataType::Json, edit, .. } => {
+            edit_document(draft, edit, patched_min)?
+        }
         Effect::Typed { kind: DataType::Bloom, edit, .. } if Filter::is_whole(edit) => {
             draft.put(Element::new(Kind::Bloom, &[]), Bytes::from(edit), false);
         }
@@ -143,12 +149,21 @@ fn remove<'a>(draft: &mut Draft<'_, 'a>, kind: Kind, names: &[&'a [u8]], cause: 
     names.iter().for_each(|name| draft.remove(Element::new(kind, *name), cause));
 }
 
-/// Writes into a string at an offset, or at its end. Other regions get the whole result.
-fn overwrite(draft: &mut Draft<'_, '_>, offset: Option<u64>, value: &[u8]) -> Result<(), Refusal> {
+/// Writes into a string at an offset, or at its end. The limit holds for patches too, because a conflict needs the whole result.
+fn overwrite<'a>(
+    draft: &mut Draft<'_, 'a>,
+    offset: Option<u64>,
+    value: &'a [u8],
+    patched_min: usize,
+) -> Result<(), Refusal> {
     let old_len = if let Some(Value::String(string)) = draft.stored { string.len() } else { 0 };
     let start = offset.map_or(old_len, |offset| offset.try_into().unwrap_or(usize::MAX));
     if old_len.max(start) > RESENT_BYTES_MAX {
         return Err(Refusal::TooLarge);
+    }
+    let patch = Patch::Range { offset: start as u64, bytes: value.into() };
+    if old_len >= patched_min && draft.patch(patch) {
+        return Ok(());
     }
 
     let mut text = plain::get(draft.stored, &TEXT).unwrap_or_default();
@@ -158,14 +173,22 @@ fn overwrite(draft: &mut Draft<'_, '_>, offset: Option<u64>, value: &[u8]) -> Re
     Ok(())
 }
 
-/// Other regions get the whole result, and the latest document wins.
-fn edit_document<'a>(draft: &mut Draft<'_, 'a>, edit: &'a [u8]) -> Result<(), Refusal> {
+/// The latest document wins as a whole.
+fn edit_document<'a>(
+    draft: &mut Draft<'_, 'a>,
+    edit: &'a [u8],
+    patched_min: usize,
+) -> Result<(), Refusal> {
     const FITS: &str = "the edit fits the value";
     let packed: Bytes<'a> = match (Changes::of(edit).expect(FITS).whole(), draft.stored) {
         (Some(whole), _) => whole.into(),
         (None, Some(Value::Typed(Typed::Json(document)))) => {
-            if document.root().packed_bytes() > RESENT_BYTES_MAX {
+            let old_len = document.root().packed_bytes();
+            if old_len > RESENT_BYTES_MAX {
                 return Err(Refusal::TooLarge);
+            }
+            if old_len >= patched_min && draft.patch(Patch::Document(edit.into())) {
+                return Ok(());
             }
             let mut edited = document.clone();
             edited.apply(edit, &mut Vec::new()).expect(FITS);

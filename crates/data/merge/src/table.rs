@@ -114,7 +114,7 @@ impl Row {
     }
 
     /// Forgets what is settled. Returns whether anything is left.
-    fn collect(&mut self, settled: Stamp) -> bool {
+    pub(crate) fn collect(&mut self, settled: Stamp) -> bool {
         match self {
             Row::Short { brief, .. } => brief.latest() > settled,
             Row::Long(long) => long.1.collect(settled),

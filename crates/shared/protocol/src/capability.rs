@@ -133,6 +133,8 @@ capabilities! {
     UpgradeWaves = "upgrade-waves", [];
     /// The parameter `persistence`, and snapshots that go from memory to memory.
     NoDisk = "no-disk", [Agent, Node, Proxy];
+    /// Regions send the changed part of a long string or document. All regions must have this capability.
+    Patches = "patches", [Agent, Node];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

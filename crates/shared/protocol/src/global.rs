@@ -71,6 +71,9 @@ pub struct NodeOrder {
     /// The config server sets this field when it sends the order. The field is not stored, and `version` does not cover it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirmed: Option<u64>,
+    /// All regions read patches, so a change inside a long value is sent without the rest of the value.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sends_patches: bool,
 }
 
 /// How the slots of a shard become global.
@@ -143,6 +146,9 @@ pub struct NodeProgress {
     /// [`NodeOrder::read_only`] as the node has it. `None`: the node has no order, or is of 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_only: Option<Vec<MemberId>>,
+    /// Patches may be unsettled, so a region that cannot read them must wait with its join.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_patches: bool,
     pub stamped_keys: u64,
     pub stamp_bytes: u64,
     /// Counted since the process began.

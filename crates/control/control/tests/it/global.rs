@@ -34,6 +34,7 @@ fn progress(ShardOrder { node, .. }: &ShardOrder) -> Box<NodeProgress> {
         is_drained: false,
         kept_log_bytes: 0,
         unconfirmed: None,
+        has_patches: false,
         peers: peers.collect(),
         read_only: None,
         stamped_keys: 0,

@@ -197,7 +197,13 @@ impl Command {
             Command::SetAutoscaling { .. } | Command::NoteAutoscaling { .. } => {
                 Capability::Autoscaling.into()
             }
-            Command::ChangeGlobal(_) => Capability::Regions.into(),
+            Command::ChangeGlobal(change) => {
+                let order = change.new.as_ref().and_then(|global| global.order.as_ref());
+                match order.is_some_and(|order| order.sends_patches) {
+                    true => Capabilities::from(Capability::Regions) | Capability::Patches,
+                    false => Capability::Regions.into(),
+                }
+            }
             Command::NoteGlobalRemovals { .. } => Capability::GlobalUndo.into(),
             Command::NoteTimedRemovals { .. } => Capability::RemovalTime.into(),
             Command::ForgetLostHost { .. } => Capability::HostTakeover.into(),

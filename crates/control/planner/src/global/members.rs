@@ -118,6 +118,10 @@ fn admit(region: Region<'_>) -> Option<Command> {
         && global.origin == Origin::Established
         && (global.departure.is_none() || is_needed_as_donor)
         && !roster.is_changing();
+    let has_patches = || {
+        let mut reports = global.peers().filter_map(|member| region.message_of(member));
+        region.has_patches() || reports.any(|it| it.report.has_patches)
+    };
     let applies = |message: &&Message| {
         let site = &message.site;
         is_due
@@ -129,6 +133,7 @@ fn admit(region: Region<'_>) -> Option<Command> {
             && roster.live().all(|member| !roster.link(site, &member.site).is_paused)
             // A join that cannot begin would make all members keep their stamps for nothing.
             && global.peers().all(|member| region.message_of(member).is_some())
+            && (message.report.reads_patches || !has_patches())
     };
     let mut applicants = observed.regions.messages(global, now).filter(applies);
     let (message, number) = applicants.find_map(|it| Some((it, roster.free_number(&it.site)?)))?;

@@ -41,6 +41,10 @@ pub struct Report {
     pub conflicts: BTreeMap<u64, u64>,
     /// What the sender's own join waits for.
     pub held_by: Option<String>,
+    /// All processes of the region have the capability `patches`.
+    pub reads_patches: bool,
+    /// Its shards send patches, or may have unsettled ones.
+    pub has_patches: bool,
 }
 
 impl Message {

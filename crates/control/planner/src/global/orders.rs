@@ -80,6 +80,7 @@ fn order_with(
         keys: global.keys.clone(),
         read_only: Vec::new(),
         confirmed: None,
+        sends_patches: false,
         mode: mode(global),
         peers: roster.members.values().filter_map(peer).collect(),
     }
@@ -106,7 +107,17 @@ pub(super) fn next_order(region: Region<'_>) -> Option<NodeOrder> {
         let members = order_with(global, order.member, |member| region.may_count(member));
         next = NodeOrder { version: order.version, ..members };
     }
+    next.sends_patches = may_send_patches(region, order);
     (next != *order).then_some(next)
+}
+
+/// Patches begin when all members say that they read them, and end when an older region asks to join. Silence changes nothing.
+fn may_send_patches(region: Region<'_>, order: &NodeOrder) -> bool {
+    let Region { global, observed, now, .. } = region;
+    let mut messages = observed.regions.messages(global, now);
+    region.reads_patches()
+        && messages.all(|it| it.report.reads_patches || global.roster.is_removed(&it.site))
+        && (order.sends_patches || global.peers().all(|peer| region.message_of(peer).is_some()))
 }
 
 /// Why no slots of an instance may begin to move, in words that follow "waits for".

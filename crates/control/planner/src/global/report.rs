@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::{NodePhase, NodeState, RegionMetrics};
+use api::{Capability, NodePhase, NodeState, RegionMetrics};
 use base::{Slot, Tick};
 use protocol::global::{
     ChannelPhase, ChannelState, MemberId, NodeProgress, PeerOrder, PeerStep, SlotPosition,
@@ -123,7 +123,20 @@ impl<'a> Region<'a> {
             channels: targets.map(|member| self.channel_to(member.id)).collect(),
             conflicts,
             held_by: self.join_held_by(),
+            reads_patches: self.reads_patches(),
+            has_patches: self.has_patches(),
         }
+    }
+
+    pub(super) fn reads_patches(self) -> bool {
+        self.desired.capabilities.common.has(Capability::Patches)
+    }
+
+    pub(super) fn has_patches(self) -> bool {
+        let may_have = |shard| self.progress(shard).is_none_or(|it| it.has_patches);
+        self.global.order.as_ref().is_some_and(|order| order.sends_patches)
+            || self.reads_patches()
+                && (self.shard_without_order().is_some() || self.serving_shards().any(may_have))
     }
 
     /// A digest of the positions of a sealed member that does not depend on how the slots are sharded.

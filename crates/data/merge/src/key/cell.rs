@@ -1,4 +1,4 @@
-//! The stamps of one element: its latest write, its deadline, its increments, and its raised registers.
+//! The stamps of one element: its latest write, its deadline, its increments, its raised registers, and its patches.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use store::{Kind, Value};
 use super::counter::Counter;
 use super::raises::Raises;
 use crate::change::{Bytes, Element};
-use crate::codec::fields;
+use crate::codec::{Field, fields};
 use crate::plain;
 use crate::sketch::{self, Rank};
 use crate::stamp::Stamp;
@@ -51,6 +51,16 @@ pub(crate) struct Cell {
     pub(crate) counter: Option<Box<Counter>>,
     /// All are later than `written`, and the value has them already.
     pub(crate) raises: Option<Box<Raises>>,
+    /// `None`: the latest write was sent whole, and no later patch was missed.
+    pub(crate) patches: Option<Box<Patches>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) struct Patches {
+    /// The latest write that was sent whole. All later writes are patches.
+    pub(crate) whole: Stamp,
+    /// The latest patch that this region or another one could not apply.
+    pub(crate) missed: Stamp,
 }
 
 impl Cell {
@@ -62,6 +72,7 @@ impl Cell {
             deadline: Deadline::at_rest(plain::field_deadline(stored, &element.name)),
             counter: None,
             raises: None,
+            patches: None,
         }
     }
 
@@ -71,12 +82,54 @@ impl Cell {
         if is_winner {
             self.raises.take_if(|raises| !raises.cut(stamp));
             (self.written, self.has_value) = (stamp, value.is_some() || self.raises.is_some());
+            self.note_whole();
             if let Some(mut counter) = self.counter.take() {
                 counter.base = self.with_raises(value).map(Box::from);
                 self.counter = Some(counter);
             }
         }
         is_winner
+    }
+
+    /// All regions get the value of the latest write whole.
+    pub(crate) fn note_whole(&mut self) {
+        self.patches.take_if(|patches| patches.missed <= self.written);
+        self.patches.iter_mut().for_each(|patches| patches.whole = self.written);
+    }
+
+    pub(crate) fn patches_mut(&mut self) -> &mut Patches {
+        let whole = self.written;
+        self.patches.get_or_insert_with(|| Box::new(Patches { whole, missed: Stamp::ZERO }))
+    }
+
+    /// Whether the value may still be replaced by the restatement of a missed patch.
+    fn is_behind(&self, settled: Stamp) -> bool {
+        self.patches.as_ref().is_some_and(|patches| patches.missed > self.written.max(settled))
+    }
+
+    /// Whether the store has the value of the latest write, and nothing else.
+    pub(crate) fn is_patchable(&self, settled: Stamp) -> bool {
+        self.has_value
+            && self.counter.is_none()
+            && self.raises.is_none()
+            && !self.is_behind(settled)
+    }
+
+    /// Whether the value was made by patches since a write that was sent whole before `stamp`.
+    pub(crate) fn is_patched_at(&self, stamp: Stamp) -> bool {
+        self.patches.as_ref().is_some_and(|patches| patches.whole < stamp.min(self.written))
+    }
+
+    /// The value of the latest write, without increments.
+    pub(crate) fn value(
+        &self,
+        stored: Option<Value<'_>>,
+        element: &Element<'_>,
+    ) -> Option<Vec<u8>> {
+        match &self.counter {
+            Some(counter) => counter.base.as_deref().map(Vec::from),
+            None => plain::get(stored, element),
+        }
     }
 
     /// What becomes of a written value or a removal by the later raises.
@@ -110,6 +163,7 @@ impl Cell {
         self.written.max(self.deadline.as_of) <= floor
             && self.counter.is_none()
             && self.raises.is_none()
+            && self.patches.is_none()
     }
 
     /// The value with its increments. `None`: there is no counter. A counter without runs ends here.
@@ -121,21 +175,51 @@ impl Cell {
 
     /// Forgets what is settled. Returns whether anything is left.
     pub(crate) fn collect(&mut self, kind: Kind, settled: Stamp) -> bool {
-        if let Some(counter) = &mut self.counter {
+        // A restatement would replace the base, and with it the folded runs.
+        if !self.is_behind(settled)
+            && let Some(counter) = &mut self.counter
+        {
             counter.fold(kind, settled);
             self.has_value = counter.base.is_some();
             self.counter.take_if(|counter| counter.is_empty());
         }
         // Every write that can still arrive replaces the settled raises.
         self.raises.take_if(|raises| !raises.cut(settled));
+        self.patches.take_if(|patches| patches.missed.max(self.written) <= settled);
         self.latest > settled
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
         self.counter.as_ref().map_or(0, |counter| size_of::<Counter>() + counter.heap_bytes())
             + self.raises.as_ref().map_or(0, |raises| raises.heap_bytes())
+            + self.patches.as_ref().map_or(0, |_| size_of::<Patches>())
     }
 }
 
-fields!(Cell { latest, written, has_value, deadline, counter, raises });
+/// The bits of a cell's flags. A cell without patches has the form that all versions read.
+const HAS_VALUE: u8 = 1;
+const HAS_PATCHES: u8 = 2;
+
+impl Field<'_> for Cell {
+    fn put(&self, out: &mut Vec<u8>) {
+        let bit = |is_set, bit: u8| if is_set { bit } else { 0 };
+        (self.latest, self.written).put(out);
+        (bit(self.has_value, HAS_VALUE) | bit(self.patches.is_some(), HAS_PATCHES)).put(out);
+        self.deadline.put(out);
+        self.counter.put(out);
+        self.raises.put(out);
+        self.patches.iter().for_each(|patches| patches.put(out));
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Cell> {
+        let (latest, written) = Field::take(input)?;
+        let flags = u8::take(input).filter(|flags| *flags <= HAS_VALUE | HAS_PATCHES)?;
+        let (deadline, (counter, raises)) = Field::take(input)?;
+        let patches = if flags & HAS_PATCHES == 0 { None } else { Some(Field::take(input)?) };
+        let has_value = flags & HAS_VALUE != 0;
+        Some(Cell { latest, written, has_value, deadline, counter, raises, patches })
+    }
+}
+
+fields!(Patches { whole, missed });
 fields!(Deadline { as_of, at });

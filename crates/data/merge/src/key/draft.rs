@@ -7,9 +7,10 @@ use store::{Kind, Value};
 use wire::effect::End;
 use wire::stream::StreamId;
 
-use super::{Deadline, KeyStamps};
+use super::{Cell, Deadline, KeyStamps};
 use crate::amount::Amount;
 use crate::change::{Bytes, Change, Edit, Element, Remark, TEXT};
+use crate::patch::Patch;
 use crate::plain;
 use crate::sketch::{self, Rank};
 use crate::stamp::{Region, Stamp};
@@ -76,6 +77,37 @@ impl<'k, 'a> Draft<'k, 'a> {
             self.begin_field(&element);
         }
         self.edits.push(Edit::Put { element, value: value.into(), keeps_deadline });
+    }
+
+    /// Returns false, and writes nothing, if the value must be sent whole.
+    pub(crate) fn patch(&mut self, patch: Patch<'a>) -> bool {
+        let cell = self.key.cells.get(&[]);
+        // A missed patch that is not settled may still be restated, so no miss counts as settled here.
+        let is_possible = cell.is_none_or(|cell| cell.is_patchable(Stamp::ZERO));
+        if is_possible {
+            let base = cell.map_or(Stamp::ZERO, |cell| cell.written);
+            self.edits.push(Edit::Patch { base, patch });
+        }
+        is_possible
+    }
+
+    pub(crate) fn miss(&mut self, element: Element<'a>, patch: Stamp) {
+        self.edits.push(Edit::Miss { element, patch });
+    }
+
+    /// Writes the whole value, unless the region that has missed a patch gets as much anyway. Returns its length.
+    pub(crate) fn restate(&mut self, missed: Stamp) -> usize {
+        // The misses of a stable write have arrived before, and are answered.
+        let is_owed = |cell: &&Cell| cell.is_patched_at(missed) && cell.written > self.horizon;
+        let (Some(kind), Some(cell)) = (self.key.kind, self.key.cells.get(&[]).filter(is_owed))
+        else {
+            return 0;
+        };
+        let element = Element::new(kind, &[]);
+        let Some(value) = cell.value(self.stored, &element) else { return 0 };
+        let bytes = value.len();
+        self.edits.push(Edit::Restate { element, value: value.into(), as_of: cell.written });
+        bytes
     }
 
     pub(crate) fn remove(&mut self, element: Element<'a>, cause: Cause) {

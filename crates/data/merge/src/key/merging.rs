@@ -18,6 +18,7 @@ use super::groups::{Ack, Start};
 use super::list::ListOrder;
 use crate::change::{Change, Edit, Element, Stretch, TEXT, Tally};
 use crate::outcome::{GroupStep, Outcome, Step};
+use crate::patch::Patch;
 use crate::plain;
 use crate::sketch::Rank;
 use crate::stamp::Stamp;
@@ -117,6 +118,13 @@ impl<'k, 'c> Merging<'k, 'c> {
                 );
             }
             Edit::Ack { group, ids, is_done } => self.acknowledge(group, ids, *is_done),
+            Edit::Patch { base, patch } => self.patch(*base, patch, settled),
+            Edit::Miss { element, patch } => {
+                if let Some(cell) = self.cell_for_write(element, *patch) {
+                    note_miss(cell, *patch);
+                }
+            }
+            Edit::Restate { element, value, as_of } => self.restate(element, value, *as_of),
             Edit::Pull(stretch) => {
                 let steps = self.list_with(stretch).map(|list| list.pull(stretch, horizon, stamp));
                 self.steps.extend(steps.into_iter().flatten().map(Step::List));
@@ -200,6 +208,51 @@ impl<'k, 'c> Merging<'k, 'c> {
                 }),
             );
         }
+    }
+
+    /// The cell of a string or a document. `None`: a removal or another type wins against a write at `stamp`.
+    fn cell_for_write(&mut self, element: &Element<'_>, stamp: Stamp) -> Option<&mut Cell> {
+        let may_win = self.claim(element.kind, stamp) && stamp > self.key.cleared;
+        may_win.then(|| cell_of(self.key, self.at_rest, element, self.stamp))
+    }
+
+    fn patch(&mut self, base: Stamp, patch: &'c Patch<'_>, settled: Stamp) {
+        let (stamp, horizon, element) = (self.stamp, self.horizon, patch.element());
+        let is_above_floor = self.cell_for_write(&element, stamp).is_some();
+        if stamp <= self.key.retyped || (!is_above_floor && self.key.cells.get(&[]).is_none()) {
+            return self.steps.push(Step::LostPatch(patch));
+        }
+        let cell = cell_of(self.key, self.at_rest, &element, stamp);
+        // A replica must decide as its master, which may have collected the stamps earlier.
+        cell.collect(element.kind, settled);
+        // As any write, a patch replaces the increments that it has seen, even if it loses.
+        forget_folded(cell, &[], horizon, &self.seen);
+        let had_counter = cell.counter.is_some();
+        show(cell, element, None, &mut self.steps);
+        // A region forgets the stamp of a stable write in its own time.
+        let has_base = cell.written.max(horizon) == base.max(horizon);
+        if !is_above_floor || stamp <= cell.written {
+            self.steps.push(Step::LostPatch(patch));
+        } else if has_base && !had_counter && cell.is_patchable(settled) && patch.fits(self.at_rest)
+        {
+            cell.patches_mut();
+            cell.written = stamp;
+            self.steps.push(Step::Patch(patch));
+        } else {
+            note_miss(cell, stamp);
+            self.steps.push(Step::Missed(patch));
+        }
+    }
+
+    fn restate(&mut self, element: &'c Element<'_>, value: &'c [u8], as_of: Stamp) {
+        let Some(cell) = self.cell_for_write(element, as_of) else { return };
+        let mut steps = Vec::new();
+        if cell.written == as_of {
+            cell.note_whole();
+        } else if cell.write(as_of, Some(value)) {
+            show(cell, borrowed(element), Some(Some(value)), &mut steps);
+        }
+        self.steps.append(&mut steps);
     }
 
     fn start_group(&mut self, element: &'c Element<'_>, start: Start) {
@@ -308,6 +361,13 @@ fn cell_of<'k>(
     let cell = key.cells.get_or_insert_with(&element.name, || Cell::at_rest(at_rest, element));
     cell.latest = cell.latest.max(stamp);
     cell
+}
+
+fn note_miss(cell: &mut Cell, patch: Stamp) {
+    if patch > cell.written {
+        let patches = cell.patches_mut();
+        patches.missed = patches.missed.max(patch);
+    }
 }
 
 /// Removes the runs that a writer has seen but does not name: it had folded them into the value that it replaces.

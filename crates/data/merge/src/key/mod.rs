@@ -6,12 +6,14 @@
 //! | DEL removes what was written before it, but not increments and pushes that it has not seen | `cleared` |
 //! | the latest write of an element wins, and increments add to it | `cells` |
 //! | the registers of a HyperLogLog rise above its latest write | `cells` |
+//! | a patch is a write of the whole value, which a region may get later | `cells` |
 //! | a list keeps every push | `list` |
 //! | the latest write decides whether an entry is done for a consumer group | `groups` |
 //! | the latest deadline wins | `deadline` |
 //!
 //! Invariants
 //! - The value of the key is a function of the *set* of changes, whatever their order and whenever stamps go.
+//!   With patches this holds once the set has the restatements.
 //! - What has lost can never win again. So the store holds all values that still matter, except the base of a counter.
 //! - An element without a cell is at rest, and loses against every change that can still arrive.
 
@@ -115,8 +117,12 @@ impl KeyStamps {
     /// The short form, if it says the same.
     pub(crate) fn to_brief(&self, flushed: Stamp) -> Option<Brief> {
         let brief = Brief { set: self.newest, deleted: self.cleared };
-        let is_text =
-            |cell: &Cell| cell.written == brief.set && cell.has_value && cell.counter.is_none();
+        let is_text = |cell: &Cell| {
+            cell.written == brief.set
+                && cell.has_value
+                && cell.counter.is_none()
+                && cell.patches.is_none()
+        };
         let has_same_value = match self.cells.iter().next() {
             Some((_, text)) => is_text(text),
             None => brief.set <= brief.deleted && self.deadline.at.is_none(),

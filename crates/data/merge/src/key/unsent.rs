@@ -28,6 +28,8 @@ pub(crate) struct Receipted<'r> {
     pub(crate) region: Region,
     /// They have all writes up to here.
     pub(crate) position: Stamp,
+    /// They have missed no patch up to here.
+    pub(crate) stable: Stamp,
     /// How far they have counted the run that began at a stamp.
     pub(crate) tally: &'r dyn Fn(Stamp) -> Option<Tally>,
     pub(crate) now: UnixMs,
@@ -36,6 +38,14 @@ pub(crate) struct Receipted<'r> {
 impl Receipted<'_> {
     fn lack(&self, stamp: Stamp) -> bool {
         stamp.region() == self.region && stamp > self.position
+    }
+
+    /// Whether the value was made by a patch, or its restatement was not sent.
+    fn may_have_missed(&self, element: &Element<'_>, cell: &Cell) -> bool {
+        let is_restated = matches!(element.kind, Kind::String | Kind::Json)
+            && self.lack(cell.latest)
+            && cell.is_patchable(Stamp::ZERO);
+        cell.written > self.stable && (cell.is_patched_at(cell.written) || is_restated)
     }
 
     fn has_passed(&self, deadline: Deadline) -> bool {
@@ -55,6 +65,8 @@ pub struct Unsent {
 enum Write {
     Delete,
     Put(Element<'static>, Vec<u8>),
+    /// A value whose patch the others have received, but may have missed. They may also have replaced the value since.
+    Patched(Element<'static>, Vec<u8>),
     Remove(Element<'static>),
     Add(Element<'static>, Amount),
     Expire(Option<Bytes<'static>>, Option<UnixMs>),
@@ -110,6 +122,7 @@ impl Unsent {
             | Write::KeepDeadline(..)
             | Write::Push(..)
             | Write::Acks(..)
+            | Write::Patched(..)
             | Write::ListEdits => None,
         }
     }
@@ -118,7 +131,7 @@ impl Unsent {
     fn only_adds(&self, theirs: Option<Value<'_>>, previous: Option<&Unsent>) -> bool {
         let allows = |kind| theirs.is_none_or(|theirs| theirs.kind() == kind);
         match &self.write {
-            Write::Delete | Write::Remove(_) | Write::ListEdits => false,
+            Write::Delete | Write::Remove(_) | Write::Patched(..) | Write::ListEdits => false,
             Write::Push(..) => allows(Kind::List),
             Write::Acks(..) => allows(Kind::Stream),
             Write::Put(element, _) | Write::Group(element, _) => {
@@ -152,7 +165,9 @@ impl Unsent {
         match &self.write {
             Write::Delete => theirs.is_none(),
             Write::Remove(element) => !plain::contains(value, element),
-            Write::Put(element, own) => plain::get(value, element).as_ref() == Some(own),
+            Write::Put(element, own) | Write::Patched(element, own) => {
+                plain::get(value, element).as_ref() == Some(own)
+            }
             Write::Expire(None, at) => theirs.and_then(Entry::expiry) == *at,
             Write::Expire(Some(field), at) => plain::field_deadline(value, field) == *at,
             Write::Acks(..) | Write::KeepDeadline(..) => true,
@@ -207,6 +222,7 @@ impl Unsent {
             }
             Write::Delete
             | Write::Remove(_)
+            | Write::Patched(..)
             | Write::Expire(..)
             | Write::KeepDeadline(..)
             | Write::ListEdits => {}
@@ -323,14 +339,13 @@ impl KeyStamps {
         let is_owed = |stamp: Stamp| others.lack(stamp) && stamp > self.cleared;
         let writes_before = writes.len();
         if is_owed(cell.written) {
-            let value = match &cell.counter {
-                Some(counter) => counter.base.as_deref().map(Vec::from),
-                None => plain::get(stored, &element),
-            };
-            writes.push(match value {
+            writes.push(match cell.value(stored, &element) {
                 Some(value) => Write::Put(element.clone(), value),
                 None => Write::Remove(element.clone()),
             });
+        } else if cell.written.region() == others.region && others.may_have_missed(&element, cell) {
+            let value = cell.value(stored, &element);
+            writes.extend(value.map(|value| Write::Patched(element.clone(), value)));
         }
         for (began, mut run) in self.runs(&element).filter(|(_, run)| others.lack(run.counted.last))
         {

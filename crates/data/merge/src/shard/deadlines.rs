@@ -16,7 +16,7 @@ use super::Shard;
 use super::local::Applier;
 use crate::change::{Change, Remark};
 use crate::host::Host;
-use crate::key::{Cause, Draft};
+use crate::key::Draft;
 use crate::plain;
 use crate::stamp::{Member, Stamp};
 
@@ -118,7 +118,9 @@ impl Shard {
         // Only a key with long stamps has writes that outlast a removal and bring no deadline.
         let row = if change.clears() { self.table.get(db, place, key) } else { None };
         let deadlines = row.and_then(|row| Some(row.long()?.deadlines()));
-        self.log_and_merge(host, place, change, Applier::Merge);
+        if let Some(element) = self.log_and_merge(host, place, change, Applier::Merge) {
+            self.repair(host, db, key, Applier::Caller, |draft| draft.miss(element, stamp));
+        }
         if let Some(deadlines) = deadlines {
             self.restore_deadlines(host, db, key, deadlines, stamp);
         }
@@ -176,7 +178,7 @@ impl Shard {
     }
 
     /// Returns whether a change was written. Its stamp does not use this region's time, which may be wrong.
-    fn repair<'a>(
+    pub(super) fn repair<'a>(
         &mut self,
         host: &mut dyn Host,
         db: u16,
@@ -184,7 +186,7 @@ impl Shard {
         applier: Applier,
         edit: impl FnOnce(&mut Draft<'_, 'a>),
     ) -> bool {
-        let written = self.begin(host, db, key, UnixMs(0), (applier, Cause::Cleanup), |draft| {
+        let written = self.begin(host, db, key, UnixMs(0), (applier, None), |draft| {
             edit(draft);
             Ok(())
         });

@@ -2,7 +2,7 @@
 //!
 //! An image belongs to the data of its slots at the same op.
 
-use base::UnixMs;
+use base::{Slot, UnixMs};
 use store::{Place, Store};
 
 use super::Shard;
@@ -41,11 +41,16 @@ fields!(Image { member, clock, progress, rows });
 impl Shard {
     pub fn save(&self, slots: &Slots) -> Vec<u8> {
         let progress = self.progress.within(slots.clone());
+        // Settled patches must not keep a region of an older version from joining.
+        let unsettled = |(db, row): (u16, &Row)| {
+            let (mut row, progress) = (row.clone(), self.progress_at(Slot::of(row.key())));
+            row.collect(progress.map_or(Stamp::ZERO, |it| it.settled)).then_some((db, row))
+        };
         let image = Image {
             member: self.member,
             clock: self.clock,
             progress: progress.map(|(slots, progress)| (slots, progress.clone())).collect(),
-            rows: self.table.rows(slots).map(|(db, row)| (db, row.clone())).collect(),
+            rows: self.table.rows(slots).filter_map(unsettled).collect(),
         };
         let mut bytes = Vec::new();
         codec::encode(&image, &mut bytes);
@@ -117,6 +122,8 @@ impl Shard {
             }
         }
         self.clock = self.clock.max(clock);
+        // An image does not say which patches are on their way.
+        self.patched = self.patched.max(clock);
         for (slots, progress) in progress.iter() {
             self.note_release(&slots);
             self.progress.insert(slots, progress.clone());

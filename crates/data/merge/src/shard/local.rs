@@ -51,8 +51,9 @@ impl Shard {
                     Cause::Expiry => self.unconfirmed(host.store(), db, key, effect),
                     Cause::Client | Cause::Cleanup => None,
                 };
+                let patched_min = self.patched_min;
                 let written = self.begin(host, db, key, now, (Applier::Caller, cause), |draft| {
-                    translate(effect, cause, draft)?;
+                    translate(effect, cause, patched_min, draft)?;
                     if let Some((at, regions)) = &unconfirmed {
                         draft.remark(Remark::Unconfirmed(*at, regions));
                     }
@@ -117,19 +118,21 @@ impl Shard {
     }
 
     /// Makes a change of the edits that `edit` drafts. Returns its stamp; `None` if there is nothing to send.
+    ///
+    /// A change without a cause is a repair, which every mode allows.
     pub(super) fn begin<'a>(
         &mut self,
         host: &mut dyn Host,
         db: u16,
         key: &'a [u8],
         now: UnixMs,
-        (applier, cause): (Applier, Cause),
+        (applier, cause): (Applier, impl Into<Option<Cause>>),
         edit: impl FnOnce(&mut Draft<'_, 'a>) -> Result<(), Refusal>,
     ) -> Result<Option<Stamp>, Refusal> {
         let place = Place::of(key);
         let Some(progress) = self.progress_of(place.slot, key) else { return Ok(None) };
         let (horizon, flushed) = (progress.stable, progress.flushed(db));
-        self.check_writable(progress, cause)?;
+        cause.into().map_or(Ok(()), |cause| self.check_writable(progress, cause))?;
         let stamp = self.clock.next(self.member.region, now);
         let stored = host.store().db(db).get_at(place, key);
         let edits = self.table.change_row((db, place, key), |row| {
@@ -145,7 +148,8 @@ impl Shard {
             return Ok(None);
         }
         let change = Change { stamp, horizon, db, key, edits };
-        self.log_and_merge(host, place, change, applier);
+        let missed = self.log_and_merge(host, place, change, applier);
+        debug_assert_eq!(missed, None, "a region has the base of its own patch");
         Ok(Some(stamp))
     }
 
@@ -196,13 +200,14 @@ impl Shard {
         Ok(())
     }
 
+    /// Returns the element whose patch could not be applied.
     pub(super) fn log_and_merge(
         &mut self,
         host: &mut dyn Host,
         place: Place,
         change: Change<'_>,
         applier: Applier,
-    ) {
+    ) -> Option<Element<'static>> {
         debug_assert!(
             self.progress_of(place.slot, change.key).is_some_and(|it| !it.is_fenced),
             "only shared keys of open slots get stamps"
@@ -210,10 +215,11 @@ impl Shard {
         let note = Note::Change(change);
         host.note(&note);
         let Note::Change(change) = &note else { unreachable!("it was made a line ago") };
-        if let Some(outcome) = self.note_change(host.store(), place, change)
-            && applier == Applier::Merge
-        {
+        let outcome = self.note_change(host.store(), place, change)?;
+        let missed = outcome.missed();
+        if applier == Applier::Merge {
             outcome.carry_out(host, change.db, change.key);
         }
+        missed
     }
 }

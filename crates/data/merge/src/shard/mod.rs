@@ -5,6 +5,7 @@
 //! | `local.rs` | the writes of this region |
 //! | `remote.rs` | batches from other regions |
 //! | `deadlines.rs` | expiry, and the writes by which a merge keeps deadlines and extended keys |
+//! | `patches.rs` | the repair of a patch that a region cannot apply |
 //! | `image.rs` | checkpoints, slot moves and joins |
 //! | `rejoin.rs` | a member that was shut out |
 //!
@@ -30,6 +31,7 @@
 mod deadlines;
 mod image;
 mod local;
+mod patches;
 mod rejoin;
 mod remote;
 
@@ -81,6 +83,11 @@ pub struct Shard {
     pub mode: Mode,
     /// Memory is short, so a batch that adds data is held. The caller sets this before [`Shard::receive`].
     pub is_full: bool,
+    /// A change inside a value of at least this length is sent as a patch (bytes). `usize::MAX` while a member cannot read patches.
+    /// An order of the config servers, as `mode`.
+    pub patched_min: usize,
+    /// No change about patches is later.
+    patched: Stamp,
     /// The highest stamp that this shard has made or seen.
     clock: Stamp,
     /// The slots that are global. Keys of other slots stay in this region.
@@ -93,13 +100,15 @@ impl Shard {
     pub fn new(member: Member, filter: KeyFilter) -> Shard {
         let (progress, table) = Default::default();
         let (mode, clock) = (Mode::Writable, Stamp::ZERO);
-        Shard { member, filter, mode, is_full: false, clock, progress, table }
+        let (patched_min, patched) = (usize::MAX, Stamp::ZERO);
+        Shard { member, filter, mode, is_full: false, patched_min, patched, clock, progress, table }
     }
 
     /// A shard without stamps in which all slots are global. A write there has the result that it has here, and leaves no trace.
     #[must_use]
     pub fn for_rehearsal(&self) -> Shard {
         let mut shard = Shard::new(self.member, self.filter.clone());
+        shard.patched_min = self.patched_min;
         shard.note_membership(&Membership::Found(crate::note::ALL_SLOTS));
         shard
     }
@@ -223,6 +232,9 @@ impl Shard {
         change: &'c Change<'_>,
     ) -> Option<Outcome<'c>> {
         self.clock = self.clock.max(change.stamp);
+        if change.edits.first().is_some_and(Edit::is_about_patches) {
+            self.patched = self.patched.max(change.stamp);
+        }
         let progress = self.progress.get(place.slot.get())?;
         let flushed = progress.flushed(change.db);
         let outcome = self.table.change_row((change.db, place, change.key), |row| {

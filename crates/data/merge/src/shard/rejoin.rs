@@ -103,11 +103,11 @@ impl Shard {
                     .iter()
                     .filter(|(_, stamp)| stamp.region() == region && *stamp > position);
                 flushes.extend(own.map(|&(db, stamp)| Flush { stamp, db, slots: slots.clone() }));
-                for (db, row) in self.table.rows(&slots).filter(|(_, row)| row.latest() > position)
-                {
+                let (stable, rows) = (progress.stable, self.table.rows(&slots));
+                for (db, row) in rows.filter(|(_, row)| row.latest() > position.min(stable)) {
                     let (key, stored) = (row.key(), store.db(db).get(row.key()));
                     let tally = &|began| receipt.tallies.get(&(key.into(), began)).copied();
-                    let others = Receipted { region, position, tally, now };
+                    let others = Receipted { region, position, stable, tally, now };
                     let mut row = row.clone();
                     let stamps = row.lengthen(stored, progress.flushed(db));
                     writes.extend(stamps.unsent(db, key, stored.map(Entry::value), &others));

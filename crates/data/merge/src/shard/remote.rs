@@ -27,7 +27,7 @@ pub enum Via {
     Relay,
 }
 
-/// Why a batch is not merged. Nothing has changed then.
+/// Why a batch is not merged. No data has changed then.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Hold {
     #[error("the sender is not a member of the global instance, or is being removed")]
@@ -46,6 +46,8 @@ pub enum Hold {
         "it uses more memory than 'maxmemory' allows. Raise maxmemory in that region, or delete keys there"
     )]
     Full,
+    #[error("it first sends long values again, which both regions have changed")]
+    Restating,
 }
 
 impl Shard {
@@ -72,6 +74,7 @@ impl Shard {
         if self.is_full && takes_memory(host.store(), &due) {
             return Err(Hold::Full);
         }
+        self.answer_misses(host, due.iter().filter_map(Due::change).map(|(_, change)| change))?;
         let (count, mut due) = (due.len(), due.into_iter());
         let mut room = REWRITTEN_BYTES_MAX;
         while let Some(group) = due.as_slice().chunks(PREFETCH_WRITES).next() {
@@ -98,12 +101,7 @@ impl Shard {
 
     /// Looks for the keys of some writes in stages, so that their cache misses overlap.
     fn prefetch(&self, store: &Store, writes: &[Due<'_>]) {
-        let changes = || {
-            writes.iter().filter_map(|write| match write {
-                Due::Change(place, change) => Some((*place, change)),
-                Due::Flush(_) => None,
-            })
-        };
+        let changes = || writes.iter().filter_map(Due::change);
         changes().for_each(|(place, it)| store.db(it.db).prefetch_table(place.slot));
         changes().for_each(|(place, it)| store.db(it.db).prefetch_bucket(place));
         changes().for_each(|(place, it)| _ = black_box(self.table.contains(it.db, place, it.key)));
@@ -219,11 +217,9 @@ impl Shard {
 /// Whether the writes add more than they remove. A full cache sends its evictions among its new keys.
 fn takes_memory(store: &Store, writes: &[Due<'_>]) -> bool {
     let (mut added, mut removed) = (0, BTreeSet::new());
-    for write in writes {
-        if let Due::Change(_, change) = write {
-            added += change.added_bytes();
-            removed.extend(change.clears().then_some((change.db, change.key)));
-        }
+    for (_, change) in writes.iter().filter_map(Due::change) {
+        added += change.added_bytes();
+        removed.extend(change.clears().then_some((change.db, change.key)));
     }
     let freed =
         removed.into_iter().filter_map(|(db, key)| store.db(db).memory_usage(key, SIZE_SAMPLES));
@@ -234,4 +230,10 @@ fn takes_memory(store: &Store, writes: &[Due<'_>]) -> bool {
 enum Due<'a> {
     Change(Place, Change<'a>),
     Flush(Flush),
+}
+
+impl<'a> Due<'a> {
+    fn change(&self) -> Option<(Place, &Change<'a>)> {
+        if let Due::Change(place, change) = self { Some((*place, change)) } else { None }
+    }
 }

@@ -10,6 +10,7 @@ mod conflicts;
 mod groups;
 mod node;
 mod one_key;
+mod patches;
 mod simulation;
 mod trio;
 

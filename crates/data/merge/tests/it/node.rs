@@ -13,6 +13,8 @@ use wire::listpack::Element;
 use wire::stream::StreamId;
 
 pub(crate) const DATABASES: u16 = 2;
+/// So short that the examples and simulations have both patches and whole values (bytes).
+const PATCHED_MIN: usize = 2;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Record {
@@ -68,7 +70,9 @@ impl Node {
     pub(crate) fn new(member: Member, filter: &KeyFilter) -> Node {
         let data =
             Data { store: empty_store(), log: Vec::new(), conflicts: Vec::new(), stamp: None };
-        Node { member, shard: Shard::new(member, filter.clone()), data, now: UnixMs(0) }
+        let mut shard = Shard::new(member, filter.clone());
+        shard.patched_min = PATCHED_MIN;
+        Node { member, shard, data, now: UnixMs(0) }
     }
 
     pub(crate) fn entry(&self, db: u16, key: &str) -> Option<&Entry> {

@@ -14,7 +14,12 @@ const SEEDS: u64 = 1200;
 const STEPS: usize = 60;
 
 /// Each seed uses one row.
-const COMMANDS: [&[&str]; 19] = [
+const COMMANDS: [&[&str]; 24] = [
+    &["APPEND k ab", "APPEND k cd", "SETRANGE k 1 x", "SET k ef", "DEL k", "evict k"],
+    &["APPEND k 12", "APPEND k 3", "INCRBY k 1", "INCRBY k 10", "SET k 45", "DEL k"],
+    &["APPEND k ab", "APPEND k cd", "PFADD k 1:1", "SETRANGE k 0 x", "SADD k m", "FLUSHDB"],
+    &["APPEND k ab", "APPEND k cd", "EXPIRE k 5", "EXPIRE k 9", "expire k", "DEL k"],
+    &["JSON.SET k $ {}", "JSON.SET k $.a 1", "JSON.SET k $.b []", "APPEND k ab", "DEL k"],
     &["INCRBY k 1", "INCRBY k 10", "DEL k", "evict k"],
     &["INCRBY k 1", "SET k 100", "EXPIRE k 5", "PERSIST k", "expire k", "DEL k"],
     &["HINCRBY k f 1", "HINCRBY k f 10", "DEL k", "HDEL k f", "evict k"],

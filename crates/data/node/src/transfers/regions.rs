@@ -119,6 +119,8 @@ impl Regions {
         let (Some(order), Some(global)) = (&self.order, keys.global_mut()) else { return };
         global.read_only.clear();
         global.read_only.extend(order.read_only.iter().copied().filter_map(member_of));
+        global.shard.patched_min =
+            if order.sends_patches { merge::PATCHED_BYTES_MIN } else { usize::MAX };
         global.has_old_data = self.past.is_lost();
         global.mode = match order.mode {
             WriteMode::Writable if global.has_old_data => Mode::ReadOnly,
@@ -323,6 +325,7 @@ impl Regions {
             unconfirmed: global.unconfirmed.map(Stamp::bits),
             peers: peers.into_values().collect(),
             read_only: self.order.as_ref().map(|order| order.read_only.clone()),
+            has_patches: shard.has_patches(),
             stamped_keys: shard.stamped_keys() as u64,
             stamp_bytes: shard.stamp_bytes() as u64,
             merged_writes: self.merged_writes,

@@ -64,8 +64,17 @@ impl Region {
         let client = agent.make_master(1, free_endpoint(), LONG_MS);
         let (keys, mode, peers) = (Vec::new(), WriteMode::Writable, vec![admitted(peer)]);
         let (read_only, confirmed) = Default::default();
-        let order =
-            NodeOrder { version: 0, member, origin, keys, mode, peers, read_only, confirmed };
+        let order = NodeOrder {
+            version: 0,
+            member,
+            origin,
+            keys,
+            mode,
+            peers,
+            read_only,
+            confirmed,
+            sends_patches: true,
+        };
         let mut region = Region { client, agent, link, node, order, _dir: dir };
         region.reorder(|_| {});
         region

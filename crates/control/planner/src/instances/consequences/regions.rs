@@ -16,11 +16,11 @@ const COMMANDS: &[(&str, &str)] = &[
     ("swapdb", "SWAPDB will be refused"),
     (
         "setbit setrange append bitfield",
-        "a change inside a shared string will send the whole string, and be refused above 4 MiB",
+        "a change inside a shared string will be refused above 4 MiB, and the latest such change wins for the whole string",
     ),
     (
         "json.set json.mset json.merge json.del json.arrappend json.arrinsert json.numincrby",
-        "a change inside a shared JSON document will send the whole document, and be refused above 4 MiB",
+        "a change inside a shared JSON document will be refused above 4 MiB, and the latest such change wins for the whole document",
     ),
     ("flushdb flushall", "a flush will remove the shared keys of all regions"),
     ("watch", "WATCH will not notice a write that another region makes at the same time"),

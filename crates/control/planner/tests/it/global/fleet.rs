@@ -38,6 +38,7 @@ pub(crate) struct Cluster {
     pub(crate) stamp_bytes: u64,
     pub(crate) lacks_log: bool,
     pub(crate) has_keys: bool,
+    pub(crate) has_patches: bool,
     pub(crate) clock_ahead_ms: u64,
     joins: usize,
 }
@@ -126,6 +127,7 @@ impl Cluster {
             is_drained: false,
             kept_log_bytes: 0,
             unconfirmed: None,
+            has_patches: self.has_patches,
             peers: peers.iter().map(peer).collect(),
             read_only: None,
             stamped_keys: 0,
@@ -149,6 +151,7 @@ impl Fleet {
             stamp_bytes: 0,
             lacks_log: false,
             has_keys: false,
+            has_patches: false,
             clock_ahead_ms: 0,
             joins: 0,
         };

@@ -453,3 +453,36 @@ fn a_region_that_is_taken_over_returns_as_a_new_timeline() {
     (state.globals, state.revision) = (after.globals, after.revision);
     assert_eq!(next_origin(&mut fleet, 0), Origin::Return);
 }
+
+#[test]
+fn patches_are_sent_only_while_every_region_reads_them() {
+    let sends =
+        |fleet: &Fleet| [0, 1].map(|it| fleet.clusters[it].order().unwrap().node.sends_patches);
+    let upgrade = |fleet: &mut Fleet, index: usize| {
+        fleet.clusters[index].world.desired.capabilities.common = api::Capabilities::ALL;
+        fleet.run(3);
+    };
+    let mut fleet = Fleet::new(3);
+    fleet.join(1, 0, JoinGlobal::default()).unwrap();
+    fleet.settle();
+    upgrade(&mut fleet, 0);
+    assert_eq!(sends(&fleet), [false, false]);
+    upgrade(&mut fleet, 1);
+    assert_eq!(sends(&fleet), [true, true]);
+
+    fleet.isolate(1);
+    fleet.run(30);
+    assert_eq!(sends(&fleet), [true, true], "a silent region has not become older");
+    fleet.cuts.clear();
+
+    fleet.clusters[1].has_patches = true;
+    fleet.join(2, 0, JoinGlobal::default()).unwrap();
+    fleet.run(10);
+    assert_eq!(sends(&fleet), [false, false]);
+    assert!(fleet.clusters[2].order().is_none(), "the older region waits for unsettled patches");
+    fleet.clusters[1].has_patches = false;
+    fleet.settle();
+    assert_eq!(sends(&fleet), [false, false]);
+    upgrade(&mut fleet, 2);
+    assert_eq!(sends(&fleet), [true, true]);
+}

@@ -23,7 +23,8 @@ pub(super) const SECTIONS: &[(&str, &str, &[Example])] = &[
         "\
 The latest write wins, and a removal is a write.
 Removing a key or an element that the region does not have yet changes nothing.
-APPEND, SETRANGE, SETBIT and BITFIELD write the whole string, so one of two conflicting ones is lost.
+APPEND, SETRANGE, SETBIT and BITFIELD count as writes of the whole string, so one of two conflicting ones is lost.
+From 1 KiB on, a region sends only the changed bytes. After a conflict it sends the whole string, which takes one more round trip.
 For a bitmap use a key in each region, and combine them with BITOP.
 A condition such as NX is checked in the client's region only: a lock made with it does not hold across regions.
 ",
@@ -176,6 +177,7 @@ The examples show each group with its open entries.
         "JSON documents",
         "\
 The latest write wins for the whole document, also if the two writes have changed different paths.
+As for strings, a region sends only the change of a long document, and the whole document after a conflict.
 Keep values that several regions change in separate keys, or in a hash.
 ",
         &[

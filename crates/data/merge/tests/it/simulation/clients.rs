@@ -13,8 +13,8 @@ use super::oracle::{Deed, GROUP};
 use crate::groups::done_of;
 use crate::node::{elements_of, list_of};
 
-/// Counter, string with increments, string of a cache, hash, set, sorted set, list, stream, stream with a consumer group.
-pub(super) const JUDGED: [char; 9] = ['n', 's', 't', 'h', 'm', 'z', 'l', 'x', 'q'];
+/// Counter, string with increments, string of a cache, string with patches, hash, set, sorted set, list, stream, stream with a consumer group.
+pub(super) const JUDGED: [char; 10] = ['n', 's', 't', 'p', 'h', 'm', 'z', 'l', 'x', 'q'];
 pub(super) const WILD: [char; 2] = ['v', 'w'];
 
 /// The commands for wild keys, by type. `K` is the key, `O` another one, `F` a name, `N` a small number, `V` a value.
@@ -126,6 +126,7 @@ impl Clients {
             "n" => &["INCRBY K N", "INCRBY K -7"],
             "s" => &["SET K V", "DEL K", "INCRBY K N", "INCRBY K N", "INCRBY K N"],
             "t" => &["SET K V", "SET K V", "DEL K", "evict K"],
+            "p" => &["APPEND K F", "APPEND K V", "SETRANGE K 0 V", "SET K V", "DEL K"],
             "h" => {
                 &["HSET K F V", "HDEL K F", "HINCRBY K F N", "HINCRBY K F N", "HSET K F V", "DEL K"]
             }
@@ -194,14 +195,15 @@ pub(super) fn is_judged(key: &str) -> bool {
     key.ends_with(JUDGED)
 }
 
-/// What a command on a judged key means, unless that is a list.
-pub(super) fn deed_of(command: &str) -> Option<Deed> {
+/// What a command on a judged key means, unless that is a list. `after` is the key afterwards.
+pub(super) fn deed_of(command: &str, after: Option<&Entry>) -> Option<Deed> {
     let write = |name: &str, value: Option<&str>| Deed::Write(name.into(), value.map(String::from));
     let add = |name: &str, amount: &str| Deed::Add(name.into(), amount.parse().unwrap());
     Some(match command.split(' ').collect::<Vec<_>>()[..] {
         ["DEL", _] => Deed::Delete,
         ["evict", _] => Deed::Evict,
         ["SET", _, value] => write("", Some(value)),
+        ["APPEND" | "SETRANGE", ..] => write("", Some(&elements_of(after)[""])),
         ["SADD", _, name] => write(name, Some("")),
         ["HSET", _, name, value] | ["ZADD", _, value, name] | ["XADD", _, name, _, value] => {
             write(name, Some(value))

@@ -216,6 +216,8 @@ impl World {
     fn lose_unsent(&mut self) {
         for (db, key) in &self.keys {
             let position = self.phase.positions[quarter_of(key.as_bytes())];
+            // All others may have missed the last patch of the leaver.
+            self.oracle.open.extend(key.ends_with('p').then(|| (*db, key.clone())));
             self.oracle.lose(*db, key, self.phase.leaver.unwrap(), position);
         }
     }

@@ -128,7 +128,7 @@ impl World {
             let commands =
                 entry.map(|entry| clients::commands_for(&key, entry)).unwrap_or_default();
             let mut deeds = clients::deeds_between(&[], &list_of(entry), false);
-            deeds.extend(commands.iter().filter_map(|command| clients::deed_of(command)));
+            deeds.extend(commands.iter().filter_map(|command| clients::deed_of(command, entry)));
             let stable = self.owner(0, &key).node.shard.progress().next().unwrap().1.stable;
             let facts = self.facts(0, db, &key, deeds, stable);
             self.oracle.facts.extend(facts);
@@ -243,10 +243,9 @@ impl World {
                 node.data.log.len() - logged
             )
         });
-        let facts = stamp.filter(|_| clients::is_judged(key)).map(|stamp| {
-            deeds.extend(clients::deed_of(command));
-            self.facts(region, db, key, deeds, stamp)
-        });
+        let stamp = stamp.filter(|_| clients::is_judged(key));
+        deeds.extend(stamp.and_then(|_| clients::deed_of(command, node.entry(db, key))));
+        let facts = stamp.map(|stamp| self.facts(region, db, key, deeds, stamp));
         self.sites[region].servers[server].end_group(facts.unwrap_or_default());
         self.story.count(if is_refused { "commands refused" } else { "commands" }, 1);
     }
