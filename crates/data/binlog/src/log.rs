@@ -142,7 +142,8 @@ pub(crate) struct Shared {
     consumers: Mutex<BTreeMap<u64, Arc<AtomicU64>>>,
     retention: Mutex<Retention>,
     /// Held by the thread that removes segments.
-    pub(crate) retiring: Mutex<()>,
+    /// Its value is the op up to which segments were dropped from the page cache.
+    pub(crate) retiring: Mutex<u64>,
     /// Held while checkpoints are named, or removed.
     pub(crate) naming: Mutex<()>,
 }
@@ -175,7 +176,7 @@ impl Shared {
             buffer_mark: OnceLock::new(),
             consumers: Mutex::new(BTreeMap::new()),
             retention: Mutex::new(options.retention),
-            retiring: Mutex::new(()),
+            retiring: Mutex::new(0),
             naming: Mutex::new(()),
             options,
         }
@@ -274,6 +275,14 @@ impl Shared {
 
     /// OpID behind which records must stay: of the oldest kept checkpoint and of all consumers.
     pub(crate) fn needed_after(&self, segments: &[SegmentInfo]) -> u64 {
+        // Without a checkpoint the log is all there is.
+        let checkpoint =
+            self.manifest.current().checkpoints.first().map_or(0, |it| it.position.opid);
+        checkpoint.min(self.unread_after(segments))
+    }
+
+    /// OpID behind which some consumer has not read yet.
+    pub(crate) fn unread_after(&self, segments: &[SegmentInfo]) -> u64 {
         // So a consumer that is away never takes more than half of what there is for it.
         let spare_bytes = self.space.budget().consumer_bytes(self.space.spare_bytes());
         let bytes_max = self.retention().consumer_bytes_max.min(spare_bytes);
@@ -282,15 +291,13 @@ impl Shared {
             let behind: u64 = segments.iter().map(|one| one.bytes_behind(*opid, written)).sum();
             behind <= bytes_max
         };
-        let (checkpoint, named) = {
+        let named = {
             let manifest = self.manifest.current();
-            let named = manifest.consumers.iter().map(|consumer| consumer.position.opid);
-            (manifest.checkpoints.first().map(|c| c.position.opid), named.filter(is_near).min())
+            manifest.consumers.iter().map(|consumer| consumer.position.opid).filter(is_near).min()
         };
         let consumers = self.consumers();
         let slowest = consumers.values().map(|at| at.load(Ordering::Acquire)).min();
-        // Without a checkpoint the log is all there is.
-        [Some(checkpoint.unwrap_or(0)), named, slowest].into_iter().flatten().min().unwrap_or(0)
+        named.into_iter().chain(slowest).min().unwrap_or(u64::MAX)
     }
 }
 

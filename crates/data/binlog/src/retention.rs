@@ -10,6 +10,8 @@
 //! become unneeded that was needed, but for a consumer that leaves; its segments go with the next of these.
 //! A [lean](crate::space) log keeps little that is not needed, and checks at each look at the disk.
 //!
+//! A segment leaves the page cache as soon as all consumers have read it, so that a busy log keeps writing into the same few pages.
+//!
 //! Files of discarded records go by the same two bounds, counted for themselves: nothing reads them but people, and nobody
 //! removes them by hand for years.
 //!
@@ -17,8 +19,9 @@
 //! - Segments go oldest first, and durably one after the other: what is left has no hole, whatever a crash keeps.
 //! - None goes that is open, or that holds a record behind what is needed.
 
+use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::SystemTime;
 
@@ -54,7 +57,7 @@ impl Shared {
     /// Returns whether segments were due, and are all gone.
     pub(crate) fn retire(&self) -> bool {
         // Two threads that remove at once would not keep the order.
-        let _turn = self.retiring.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut uncached = self.retiring.lock().unwrap_or_else(PoisonError::into_inner);
         if self.manifest.is_closed() {
             // The segments belong to the next log.
             return false;
@@ -62,6 +65,7 @@ impl Shared {
         if let Err(error) = self.retire_discarded() {
             tracing::warn!(%error, "files of discarded records could not be removed");
         }
+        self.uncache_read_segments(&mut uncached);
         let mut given_up = self.give_up();
         self.tell_overtaken(&given_up);
         let has_any = !given_up.is_empty();
@@ -79,6 +83,20 @@ impl Shared {
             given_up.remove(0);
         }
         has_any
+    }
+
+    fn uncache_read_segments(&self, uncached: &mut u64) {
+        let due: Vec<(u64, PathBuf)> = {
+            let segments = self.segments();
+            let read = *uncached + 1..=self.unread_after(&segments);
+            let closed = segments.iter().filter_map(|it| Some((it.last?.get(), &it.path)));
+            let due = closed.filter(|(last, _)| read.contains(last));
+            due.map(|(last, path)| (last, path.clone())).collect()
+        };
+        for (last, path) in due {
+            File::open(path).iter().for_each(base::file::uncache);
+            *uncached = last;
+        }
     }
 
     /// Removes the oldest files of discarded records, until the rest is within the bounds.

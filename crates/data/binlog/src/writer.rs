@@ -90,7 +90,7 @@ impl Writer {
     fn release(&mut self, batches: Vec<Arc<Batch>>, last: OpId) {
         let Writer { shared, next } = self;
         let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
-        // So that it is the tail that frees them, which counts them until then.
+        // The tail counts batches until it frees them, so the tail must hold the last reference.
         drop(batches);
         *next = last.next();
         if shared.ring.is_on() {

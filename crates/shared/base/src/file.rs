@@ -13,6 +13,12 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+/// Frees the synced pages of a file in the page cache, because no reader needs them soon. The next write then reuses those pages.
+pub fn uncache(file: &File) {
+    // Only advice: without it the kernel frees the pages when memory is short.
+    _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+}
+
 /// Replaces the file at `path`, or creates it. Only this user may read it (mode 0600). It is durable when this returns.
 ///
 /// Two calls at once for the same path would share the temporary file: callers must prevent that.

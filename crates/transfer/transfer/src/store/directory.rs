@@ -149,6 +149,7 @@ impl Write for Unfinished {
         self.unsynced += written as u64;
         if self.unsynced >= UNSYNCED_BYTES_MAX {
             self.file.sync_data()?;
+            base::file::uncache(&self.file);
             self.unsynced = 0;
         }
         Ok(written)
