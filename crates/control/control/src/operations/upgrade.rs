@@ -96,8 +96,7 @@ async fn advance(runner: &Runner, open: &Upgrade) -> Result<(), ApiError> {
         let next = match next(runner, open, &mut pace).await? {
             Next::Switchover(commands) => {
                 let instead = commands.iter().find_map(|command| {
-                    let Command::StartSwitchover { shard, .. } = command else { return None };
-                    let count: &mut u32 = attempts.entry(*shard).or_default();
+                    let count: &mut u32 = attempts.entry(plan::shard_of(command)?).or_default();
                     *count += 1;
                     let state = runner.controller.consensus.state();
                     plan::without_switchover(&state, open, command)

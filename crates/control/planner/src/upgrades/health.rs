@@ -8,7 +8,8 @@ use base::{NodeId, ProxyId, Tick};
 use super::model::{Service, Upgrade};
 use crate::mastership::{switchover, vip};
 use crate::observed::{Observed, SeenProxy};
-use crate::placement::ports;
+use crate::placement::load::Lack;
+use crate::placement::{ledger, ports};
 use crate::state::{Node, Shard, State};
 
 /// The cluster at one instant.
@@ -53,6 +54,19 @@ impl<'a> Survey<'a> {
             && !self.desired.is_draining(&node.host)
             && ports::obstacle(self.desired, self.observed, node).is_none()
             && vip::obstacle(self.desired, self.observed, node).is_none()
+    }
+
+    /// The master of a shard whose only copy a restart would lose, if its host has room for a second copy.
+    /// A new node on that host then replaces the master.
+    pub(super) fn replaceable_master(self, shard: &'a Shard) -> Option<&'a Node> {
+        let Survey { desired, observed, .. } = self;
+        let master = desired.nodes.get(&shard.master()?)?;
+        let has_room = || {
+            let need = ledger::need(desired, observed, shard);
+            ledger::load_of(desired, observed, &master.host).lack(need) < Lack::Memory
+        };
+        let is_only_copy = shard.nodes.len() == 1 && !desired.has_disk(shard);
+        (is_only_copy && !desired.is_draining(&master.host) && has_room()).then_some(master)
     }
 
     /// Why a service has refused the new program, or has fallen back.

@@ -11,14 +11,15 @@ use std::collections::BTreeSet;
 use api::{
     Capability, Cause, LastExit, ProcessId, ProgramOrder, ProgramState, ProgramTask, UpgradeStage,
 };
-use base::{ProxyId, Tick};
+use base::{ProxyId, ShardId, Tick};
 
 use super::health::Survey;
 use super::model::{Service, Step, Upgrade};
 use crate::mastership::successor::successor;
 use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
 use crate::observed::Observed;
-use crate::placement::proxies;
+use crate::placement::model::PlacementChange;
+use crate::placement::{ports, proxies};
 use crate::state::{Command, Mastership, Node, Shard, State};
 
 /// A wave covers at most this part of the hosts.
@@ -28,7 +29,7 @@ const WAVE_PART: usize = 10;
 pub enum Next {
     Wait(String),
     Take(Step),
-    /// Masters hand over before their restart.
+    /// Masters hand over before their restart, or get the new nodes that replace them.
     Switchover(Vec<Command>),
     GoBack(String),
     Done,
@@ -90,10 +91,19 @@ pub fn next(
     (planner.percent(), next)
 }
 
+/// The shard of a command of [`Next::Switchover`].
+pub fn shard_of(switchover: &Command) -> Option<ShardId> {
+    match switchover {
+        Command::StartSwitchover { shard, .. }
+        | Command::ChangePlacement(PlacementChange::Move { shard, .. }) => Some(*shard),
+        _ => None,
+    }
+}
+
 /// The action instead of a switchover that keeps failing. The way back must end, so there the master restarts in place.
 pub fn without_switchover(desired: &State, open: &Upgrade, switchover: &Command) -> Option<Next> {
-    let Command::StartSwitchover { shard, .. } = switchover else { return None };
-    let Mastership::Held { node, process } = desired.shards.get(shard)?.mastership else {
+    let shard = desired.shards.get(&shard_of(switchover)?)?;
+    let Mastership::Held { node, process } = shard.mastership else {
         return None;
     };
     Some(match open.stage {
@@ -357,6 +367,17 @@ impl Planner<'_> {
     /// `None`: no replica may lead, and the user has accepted that the master restarts in place.
     fn hand_over(self, shard: &Shard) -> Option<Next> {
         let Survey { desired, observed, now } = self.survey;
+        if let Some(master) = self.survey.replaceable_master(shard) {
+            let change = PlacementChange::Move {
+                shard: shard.id,
+                epoch: shard.epoch,
+                node: master.id,
+                host: master.host.clone(),
+                reason: "an upgrade replaces the master, which has no disk".to_owned(),
+                taken: ports::foreign(observed, &[], [master.host.as_str()].into_iter()),
+            };
+            return Some(Next::Switchover(vec![change.into()]));
+        }
         let may_lead = |node: &Node| self.survey.may_lead(shard, node);
         let Some(target) = successor(desired, observed, shard, now, may_lead) else {
             let why = format!("no replica of {} of {} can take over", shard.id, shard.instance);

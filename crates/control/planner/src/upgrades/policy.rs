@@ -93,10 +93,15 @@ fn outage<'a>(survey: Survey<'a>, shard: &'a Shard) -> Option<String> {
             "{name} needs all its replicas, so it refuses writes while a replica restarts"
         ));
     }
-    (!survey.nodes(shard).any(|node| survey.may_lead(shard, node))).then(|| {
-        let loss = if survey.desired.has_disk(shard) { "is down" } else { "loses its data" };
-        format!("{name} has no replica that may take over, so it {loss} while its master restarts")
-    })
+    let has_successor = survey.nodes(shard).any(|node| survey.may_lead(shard, node));
+    if has_successor || survey.replaceable_master(shard).is_some() {
+        return None;
+    }
+    let outage = match survey.desired.has_disk(shard) {
+        true => "so it is down",
+        false => "and no room for a second copy, so it loses its data",
+    };
+    Some(format!("{name} has no replica that may take over, {outage} while its master restarts"))
 }
 
 pub fn check_window(window: &MaintenanceWindow) -> Result<(), ApiError> {

@@ -6,8 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
-use testkit::client::Client;
+use testkit::client::{Client, Response};
 use testkit::cluster::{Instance, list};
+use testkit::dataset::Dataset;
 use testkit::hosts::Hosts;
 use testkit::oracle::{Oracle, judge};
 use testkit::site::{Site, is_in_sync, pid};
@@ -145,6 +146,54 @@ fn journey_three_hosts_go_there_and_back_under_load() {
         let error = accounts.iter().find_map(|account| account.last_refusal.as_ref());
         assert!(name == "default" || error.is_none(), "{error:?}\n{}", hosts.everything_printed());
     }
+}
+
+#[test]
+fn journey_caches_without_a_disk_keep_their_data_there_and_back() {
+    const DATA: Dataset = Dataset { keys: 5_000, fields: 100 };
+    let builds = Builds::new();
+    let mut hosts = Hosts::found(&builds.path("pollux"), &["--no-disk"]);
+    hosts.first.wait_ready();
+    hosts.join("b", &[]);
+    let site = &hosts.first;
+    site.wait_shard("nodes on two hosts", |shard| {
+        is_in_sync(shard) && matches!(list(&shard["nodes"]), [a, b] if a["host"] != b["host"])
+    });
+    site.run_line("instance create lone --port 7100 --no-disk --edition single");
+    site.run_line(
+        "instance create split --port 7101 --no-disk --replicas 0 --edition cluster --shards 2",
+    );
+    Instance::ready(site, "split");
+    let client = |name: &str| {
+        eventually("a master", || {
+            let mut client = Client::connect(site.instance(name)?["endpoint"].as_str()?).ok()?;
+            matches!(client.call(&[b"DEL", b"none"]), Ok(Response::Integer(0))).then_some(client)
+        })
+    };
+    let names = ["default", "lone", "split"];
+    for mut client in names.map(client) {
+        DATA.fill(&mut client);
+        client.say("FT.CREATE words PREFIX 1 page: SCHEMA text TEXT");
+        // The two keys are in different shards.
+        for command in ["MULTI", "HSET page:{a} text red", "HSET page:{b} text red", "EXEC"] {
+            client.say(command);
+        }
+    }
+    let check = || {
+        for (name, mut client) in names.into_iter().zip(names.map(client)) {
+            assert_eq!(DATA.missing(&mut client), 0, "{name}\n{}", hosts.everything_printed());
+            let both = Response::Array(vec![Response::Integer(2)]);
+            until("the index", || client.say("FT.SEARCH words red LIMIT 0 0") == both);
+        }
+    };
+    let newer = builds.broken_for("nothing");
+    site.run(&["upgrade", "--to", &newer]);
+    check();
+    site.run(&["upgrade", "back"]);
+    check();
+    assert_eq!(running(site, &newer), 0);
+    let lone = || site.instance("lone").expect("an instance");
+    until("no spare node", || list(&lone()["shards"][0]["nodes"]).len() == 1);
 }
 
 #[test]

@@ -32,9 +32,7 @@ impl State {
                 if !self.shard_in(*shard, *epoch)?.nodes.contains(node) {
                     return Err(Rejected::NotFound(format!("{node} in {shard}")));
                 }
-                let event = self.place_node(at, (*shard, *epoch), host, reason, taken)?;
-                self.node_mut(NodeId(self.nodes_made))?.replaces = Some(*node);
-                Ok(event)
+                self.place_node(at, (*shard, *epoch), host, reason, taken, Some(*node))
             }
             PlacementChange::CancelMoves => {
                 let new = self.nodes.values().filter(|node| node.replaces.is_some());

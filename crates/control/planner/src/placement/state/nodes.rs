@@ -123,10 +123,10 @@ impl State {
     ) -> Result<Option<u64>, Rejected> {
         match command {
             Command::AddNode { shard, epoch, host, reason } => {
-                self.place_node(at, (*shard, *epoch), host, reason, &BTreeSet::new())
+                self.place_node(at, (*shard, *epoch), host, reason, &BTreeSet::new(), None)
             }
             Command::PlaceNode { shard, epoch, host, reason, taken } => {
-                self.place_node(at, (*shard, *epoch), host, reason, taken)
+                self.place_node(at, (*shard, *epoch), host, reason, taken, None)
             }
             Command::SetReplicas { name, replicas } => self.set_replicas(at, name, *replicas),
             Command::RetireNode { shard, epoch, node, reason } => {
@@ -139,7 +139,7 @@ impl State {
         }
     }
 
-    /// One node more for a shard that has a master to copy from.
+    /// One node more for a shard that has a master to copy from. The new node may share its host with the node that it replaces.
     pub(super) fn place_node(
         &mut self,
         at: UnixMs,
@@ -147,6 +147,7 @@ impl State {
         host: &str,
         reason: &str,
         taken: &BTreeSet<u16>,
+        replaced: Option<NodeId>,
     ) -> Result<Option<u64>, Rejected> {
         let shard = self.shard_in(id, epoch)?;
         if shard.nodes.len() > shard.nodes_wanted() {
@@ -159,12 +160,15 @@ impl State {
         }
         let may_share = self.instance_of(id).is_some_and(|instance| instance.share_hosts);
         // Not by the index, which each new node of a batch would have to build again.
-        let is_full = !may_share && self.nodes.values().any(|it| it.shard == id && it.host == host);
+        let is_there = |it: &&Node| it.shard == id && it.host == host;
+        let is_full =
+            !may_share && self.nodes.values().filter(is_there).any(|it| Some(it.id) != replaced);
         if self.is_draining(host) || is_full {
             return Err(Rejected::Conflict(format!("host {host} takes no node of {id}")));
         }
         let client = self.port_for(id, host, taken)?;
         let node = self.add_node(id, host.to_owned(), client);
+        self.node_mut(node)?.replaces = replaced;
         self.shard_in(id, epoch)?.nodes.push(node);
         let message = format!("{id} gets {node} on host {host}: {reason}");
         Ok(Some(self.leave_event(at, EventKind::NodeAdded, Some(id), message)))
