@@ -81,7 +81,11 @@ impl Intset {
 
     /// Whether `value` is new.
     pub fn insert(&mut self, value: i64) -> bool {
-        let Err(index) = self.search(value) else { return false };
+        // Copies and results of set operations come in ascending order.
+        let is_last = self.len().checked_sub(1).is_none_or(|last| self.read(last) < value);
+        let Err(index) = (if is_last { Err(self.len()) } else { self.search(value) }) else {
+            return false;
+        };
         if width_of(value) > self.width() {
             self.widen(width_of(value));
         }

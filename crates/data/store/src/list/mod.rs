@@ -198,6 +198,22 @@ impl List {
         Iter::new(self, index, End::Head)
     }
 
+    /// The number of elements at the head that a quick search shows to differ from `needle`. The search ends after `limit` elements.
+    pub fn skip_others(&self, needle: &Needle<'_>, limit: usize) -> usize {
+        let mut skipped = 0;
+        // The caller walks the last node anyway, if no other node has the needle.
+        for node in (0..self.node_count().saturating_sub(1)).filter_map(|number| self.node(number))
+        {
+            skipped += match node {
+                _ if skipped >= limit => break,
+                NodeRef::Pack(pack) if pack.find(pack.begin(), needle, 1).is_none() => pack.len(),
+                NodeRef::Plain(value) if !needle.is(Element::Bytes(value)) => 1,
+                NodeRef::Pack(_) | NodeRef::Plain(_) => break,
+            };
+        }
+        skipped
+    }
+
     pub fn get(&self, index: usize) -> Option<Element<'_>> {
         self.iter_from(index).next()
     }

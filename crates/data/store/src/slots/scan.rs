@@ -23,14 +23,15 @@ pub(crate) struct Step {
     position: u64,
     /// In a shared table: the cursors of these keys, and a bit for each wanted slot of the group.
     shared: Option<(Range<u64>, u64)>,
+    /// The cursor of each key of a shared table, in the order of that table.
+    cursors: Vec<u64>,
 }
 
 impl Step {
-    /// The slot of an entry of a shared table, if the step visits that entry.
-    fn picks(&self, place: Place) -> Option<Slot> {
-        let (cursors, word) = self.shared.as_ref()?;
-        let is_wanted = word >> (place.slot.index() % GROUP_SLOTS) & 1 == 1;
-        (is_wanted && cursors.contains(&cursor_of(place))).then_some(place.slot)
+    /// The slot of the key of a shared table that has this cursor, if the step visits that key.
+    fn picks(&self, cursor: u64) -> Option<Slot> {
+        let (_, word) = self.shared.as_ref().filter(|it| it.0.contains(&cursor))?;
+        Slot::of_cursor(cursor).filter(|slot| word >> (slot.index() % GROUP_SLOTS) & 1 == 1)
     }
 }
 
@@ -72,19 +73,22 @@ impl Slots {
             }
         };
         let group = self.group(slot).filter(|group| group.is_shared());
+        let mut cursors = Vec::new();
         let shared = group.map(|group| {
+            cursors.reserve_exact(group.keys);
+            cursors.extend(group.tables[0].iter().map(|it| cursor_of(self.place(it.key()))));
             let word = slots.map_or(u64::MAX, |slots| slots.word(slot.index() / GROUP_SLOTS));
             let mut end = end.min(group_end(slot));
             if group.keys > STEP_KEYS {
-                let cursors = group.tables[0].iter().map(|it| cursor_of(self.place(it.key())));
-                let mut left = Vec::from_iter(cursors.filter(|it| (cursor..end).contains(it)));
+                let mut left = cursors.clone();
+                left.retain(|it| (cursor..end).contains(it));
                 if left.len() > STEP_KEYS {
                     end = *left.select_nth_unstable(STEP_KEYS - 1).1 + 1;
                 }
             }
             (cursor..end, word)
         });
-        Some(Step { slot, position: cursor & POSITION, shared })
+        Some(Step { slot, position: cursor & POSITION, shared, cursors })
     }
 
     /// The cursor after a step; 0 at the end. `position`: the next cursor of a slot's own table.
@@ -102,7 +106,8 @@ impl Slots {
         if step.shared.is_none() {
             return self.after(step, table.scan(step.position, visit));
         }
-        table.iter().filter(|entry| step.picks(self.place(entry.key())).is_some()).for_each(visit);
+        let picked = |(entry, cursor): (_, &u64)| step.picks(*cursor).map(|_| entry);
+        table.iter().zip(&step.cursors).filter_map(picked).for_each(visit);
         self.after(step, 0)
     }
 
@@ -133,7 +138,7 @@ impl Slots {
         }
         let mut pick = |entry: &mut Entry| {
             let place = Place { slot: grouping.slot_of(entry.key()), hash: hash_of(entry.key()) };
-            step.picks(place).into_iter().for_each(|slot| visit(slot, entry));
+            step.picks(cursor_of(place)).into_iter().for_each(|slot| visit(slot, entry));
         };
         let mut position = table.scan_mut(0, &mut pick);
         while position != 0 {
@@ -154,7 +159,7 @@ impl Slots {
         if self.group(slot).is_some_and(Group::is_shared) {
             slot = Slot::of_cursor(group_end(slot) - 1).unwrap_or(slot);
         }
-        let step = Step { slot, position: cursor & POSITION, shared: None };
+        let step = Step { slot, position: cursor & POSITION, shared: None, cursors: Vec::new() };
         let table = self.table_mut(slot).expect("the cursor was resumed");
         let position = table.defrag(step.position, mover, visit);
         self.after(&step, position)

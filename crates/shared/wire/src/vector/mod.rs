@@ -22,7 +22,21 @@ macro_rules! dispatch {
 
 /// The number of bits that are set.
 pub fn count_ones(bytes: &[u8]) -> u64 {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("avx512vpopcntdq") {
+        // SAFETY: the processor has this extension, and the function requires nothing else.
+        return unsafe { count_ones_avx512(bytes) };
+    }
     dispatch!(count_ones(bytes))
+}
+
+/// With this extension the compiler counts eight words in one instruction.
+#[cfg(target_arch = "x86_64")]
+#[target_feature(enable = "avx512vpopcntdq")]
+fn count_ones_avx512(bytes: &[u8]) -> u64 {
+    let (words, rest) = bytes.as_chunks();
+    let ones = words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones()));
+    ones.sum::<u64>() + portable::count_ones(rest)
 }
 
 /// The position of the first byte that differs from `skipped`.
@@ -115,7 +129,8 @@ mod tests {
         #[test]
         fn versions_agree_on_bitmaps(bytes in vec(any::<u8>(), 32..3000), start in 0usize..=32) {
             let source = &bytes[start..];
-            prop_assert_eq!(count_ones(source), portable::count_ones(source));
+            let without_avx512 = || dispatch!(count_ones(source));
+            prop_assert_eq!([count_ones(source), without_avx512()], [portable::count_ones(source); 2]);
             let (mut found, mut expect) = (bytes.clone(), bytes.clone());
             combine(&mut found, source, |a, b| a & !b);
             portable::combine(&mut expect, source, |a, b| a & !b);

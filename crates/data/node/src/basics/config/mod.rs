@@ -320,8 +320,14 @@ impl Config {
             let is_wanted = |pattern: &&[u8]| glob::matches(pattern, name.as_bytes(), true);
             (has_wildcards && !is_hidden && globs.iter().any(is_wanted)).then(|| name.to_owned())
         };
+        let mut rows = match has_wildcards {
+            true => Vec::from_iter(0..PARAMETERS.len()),
+            false => globs.iter().filter_map(|name| index_of(name)).collect(),
+        };
+        rows.sort_unstable();
+        rows.dedup();
         let mut found = Vec::new();
-        for (row, value) in self.each() {
+        for (row, value) in rows.into_iter().map(|at| (&PARAMETERS[at], &self.values[at])) {
             for name in std::iter::once(row.name).chain(row.alias) {
                 if let Some(name) = name_of(name, row.is_hidden) {
                     found.push((name, row.kind.shown(value)));

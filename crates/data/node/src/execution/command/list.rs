@@ -198,11 +198,12 @@ fn linsert(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         return Ok(());
     };
     let pivot = Needle::new(args.key(3));
-    let Some(at) = list.iter().position(|found| pivot.is(found)) else {
+    let skipped = list.skip_others(&pivot, usize::MAX);
+    let Some(at) = list.iter_from(skipped).position(|found| pivot.is(found)) else {
         cx.reply.integer(-1);
         return Ok(());
     };
-    let index = (at + offset) as u64;
+    let index = (skipped + at + offset) as u64;
     let length = cx.keys.apply(Effect::ListInsert { key, index, value })?;
     cx.keys.notify(Class::List, "linsert", key);
     cx.reply.integer(length.0);
@@ -301,7 +302,14 @@ impl<'a> Lpos<'a> {
 
     fn matches(&self, list: &List) -> Vec<usize> {
         let is_match = |found: &(usize, Element<'_>)| self.needle.is(found.1);
-        let found = outermost(list, self.from).take(self.length_max).enumerate().filter(is_match);
+        let (skipped, walk) = match self.from {
+            End::Head => {
+                let skipped = list.skip_others(&self.needle, self.length_max);
+                (skipped, list.iter_from(skipped))
+            }
+            End::Tail => (0, outermost(list, End::Tail)),
+        };
+        let found = (skipped..self.length_max).zip(walk).filter(is_match);
         let found = found.skip(self.rank - 1).take(self.count.unwrap_or(1));
         let index = |(distance, _): (usize, Element<'_>)| match self.from {
             End::Head => distance,

@@ -2,6 +2,7 @@
 
 use base::number::parse_i64;
 use catalog::combine::intersection_limit;
+use store::set::Compact;
 use store::{Set, Thresholds};
 use wire::effect::Effect;
 use wire::listpack::{Element, TextBuffer};
@@ -87,6 +88,9 @@ fn store(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine) -> CmdR
     Ok(())
 }
 
+/// Beyond this many integers a union finds repetitions at once, so that a key that is named many times takes no memory.
+const MERGED_INTEGERS_MAX: usize = 4096;
+
 /// The value of a member is its sort key in [`union`].
 type Members = Copies<i64>;
 
@@ -105,6 +109,9 @@ fn copy_result(keys: &mut Keyspace, names: &[&[u8]], combine: Combine) -> Result
 
 /// A small union has the order of Redis: the integers before the first string are sorted, and the other members follow as they come.
 fn union(sets: &[Option<&Set>], result: &mut Members) {
+    if let Some(integers) = union_of_integers(sets) {
+        return result.extend(integers.into_iter().map(|it| (it, Element::Integer(it))));
+    }
     result.reserve_merges(sets.iter().flatten().map(|set| set.len()).max().unwrap_or(0));
     let (mut integer, mut buffer) = (Some(0), TextBuffer::default());
     for member in sets.iter().flatten().flat_map(|set| set.iter()) {
@@ -115,6 +122,19 @@ fn union(sets: &[Option<&Set>], result: &mut Members) {
     if result.len() <= Thresholds::default().set_max_intset_entries {
         result.sort_by(|a, b| a.0.cmp(&b.0));
     }
+}
+
+/// `None`: some set is not in the form for integers. Those are sorted, so the sort here only merges runs.
+fn union_of_integers(sets: &[Option<&Set>]) -> Option<Vec<i64>> {
+    let mut integers = Vec::new();
+    for set in sets.iter().flatten() {
+        let compact = set.as_compact().filter(|_| integers.len() < MERGED_INTEGERS_MAX);
+        let Compact::Intset(set) = compact? else { return None };
+        integers.extend(set.iter());
+    }
+    integers.sort();
+    integers.dedup();
+    Some(integers)
 }
 
 /// Up to `limit` members of the intersection or the difference.
