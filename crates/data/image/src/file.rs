@@ -100,37 +100,23 @@ impl FileWriter {
         graveyard: &Graveyard,
         on_start: fn(),
     ) -> Result<FileWriter, FileError> {
-        let (sender, messages) = bounded(PIECES_COUNT_MAX);
-        let (report, outcome) = bounded(1);
         let number = NEXT_FILE.fetch_add(1, Ordering::Relaxed);
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(format!(".{}-{number}.tmp", std::process::id()));
-        let queue = Arc::new(Queue::default());
-        let target = Target {
-            path: path.to_owned(),
-            temporary: temporary.into(),
-            disk,
-            queue: Arc::clone(&queue),
-        };
-        thread::Builder::new()
-            .name("snapshot".to_owned())
-            .spawn(move || {
-                on_start();
-                let result = target.write(&messages, is_compressing);
-                store::memory::settle();
-                if let Some(result) = result {
-                    let is_there = result.is_ok();
-                    let _ = report.send(result);
-                    // Wait until the handle is dropped. If the outcome was not read by then, the file goes.
-                    while messages.recv().is_ok() {}
-                    if is_there && !target.queue.is_known.load(Ordering::Relaxed) {
-                        let _ = target.disk.remove(&target.path);
-                    }
-                }
-            })
-            .map_err(FileError::Thread)?;
-        let graveyard = graveyard.clone();
-        Ok(FileWriter { sender, outcome, queue, graveyard })
+        let (path, temporary) = (path.to_owned(), temporary.into());
+        FileWriter::start(graveyard, on_start, move |messages, queue, report| {
+            let target = Target { path, temporary, disk, queue };
+            let result = target.write(&messages, is_compressing);
+            store::memory::settle();
+            let Some(result) = result else { return };
+            let is_there = result.is_ok();
+            let _ = report.send(result);
+            // Wait until the handle is dropped. If the outcome was not read by then, the file goes.
+            while messages.recv().is_ok() {}
+            if is_there && !target.queue.is_known.load(Ordering::Relaxed) {
+                let _ = target.disk.remove(&target.path);
+            }
+        })
     }
 
     /// As [`FileWriter::create`], but the thread writes to `out`, which may block.
@@ -140,25 +126,34 @@ impl FileWriter {
         graveyard: &Graveyard,
         on_start: fn(),
     ) -> Result<FileWriter, FileError> {
-        let (sender, messages) = bounded(PIECES_COUNT_MAX);
-        let (report, outcome) = bounded(1);
-        let queue = Arc::new(Queue::default());
-        let (graveyard, shared) = (graveyard.clone(), Arc::clone(&queue));
-        let write = move || {
-            on_start();
+        FileWriter::start(graveyard, on_start, move |messages, queue, report| {
             let weaver = Weaver::new(out, is_compressing, Stream::spill);
-            let written = weaver.and_then(|weaver| weave(weaver, &messages, &shared));
+            let written = weaver.and_then(|weaver| weave(weaver, &messages, &queue));
             let end = |(out, bytes)| Stream::finish(out).map(|()| bytes);
             store::memory::settle();
             if let Some(result) = written.transpose() {
                 let _ = report.send(result.and_then(end).map_err(FileError::Stream));
             }
+        })
+    }
+
+    fn start(
+        graveyard: &Graveyard,
+        on_start: fn(),
+        write: impl FnOnce(Receiver<Message>, Arc<Queue>, Sender<Result<u64, FileError>>)
+        + Send
+        + 'static,
+    ) -> Result<FileWriter, FileError> {
+        let (sender, messages) = bounded(PIECES_COUNT_MAX);
+        let (report, outcome) = bounded(1);
+        let queue = Arc::new(Queue::default());
+        let shared = Arc::clone(&queue);
+        let run = move || {
+            on_start();
+            write(messages, shared, report);
         };
-        thread::Builder::new()
-            .name("snapshot".to_owned())
-            .spawn(write)
-            .map_err(FileError::Thread)?;
-        Ok(FileWriter { sender, outcome, queue, graveyard })
+        thread::Builder::new().name("snapshot".to_owned()).spawn(run).map_err(FileError::Thread)?;
+        Ok(FileWriter { sender, outcome, queue, graveyard: graveyard.clone() })
     }
 
     /// Waits until the thread has ended and removed its files.

@@ -112,7 +112,7 @@ fn write(storm: &Storm, port: u16, ledger: &Ledger, is_over: &AtomicBool) {
     }
 }
 
-/// `excused`: the newest event that has excused missing keys before.
+/// Keys may be missing only after a loss. `excused` is the number of the newest event of a loss that an earlier check has seen.
 fn check(operator: &mut Operator<'_>, port: u16, ledger: &Ledger, excused: &mut u64) -> Result<()> {
     let before = newest_loss(operator)?;
     let expected = Vec::from_iter(locked(ledger).iter().copied());

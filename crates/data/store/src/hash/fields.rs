@@ -102,7 +102,7 @@ impl Fields {
         }
     }
 
-    /// The pair of a field in the table form.
+    /// The field with its value. `None`: the field is missing, or the hash is a listpack.
     pub(super) fn pair_mut(&mut self, field: &[u8]) -> Option<&mut Pair> {
         let Form::Hashtable(table) = &mut self.form else { return None };
         table.find_mut(hash_of(field), field)
