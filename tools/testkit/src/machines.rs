@@ -39,6 +39,7 @@ const COMMAND_TIME: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(250);
 /// For an orderly end of a host's programs, as init systems give it.
 const SHUTDOWN: Duration = Duration::from_secs(30);
+const SHOWN_LOG_LINES: usize = 60;
 const CONFIG_PORT: u16 = 7379;
 const SENTINEL_PORT: u16 = 26379;
 const PLAIN: Hardware = Hardware { disk_bytes: 1 << 30, has_handicap: false };
@@ -366,6 +367,18 @@ impl Machines {
         ended
     }
 
+    /// The disks end with a failed test, so its output gets the ends of their logs.
+    #[expect(clippy::print_stderr, reason = "the output of a failed test")]
+    fn print_logs(&self, host: usize) {
+        let Machine { disk, programs, .. } = &self.machines[host];
+        for name in programs.iter().map(|program| format!("{}.log", program.words[0])) {
+            let log = std::fs::read_to_string(disk.inside().join(&name)).unwrap_or_default();
+            let skipped = log.lines().count().saturating_sub(SHOWN_LOG_LINES);
+            let end = Vec::from_iter(log.lines().skip(skipped)).join("\n");
+            eprintln!("{name} of host {} ends with:\n{end}", NAMES[host]);
+        }
+    }
+
     /// The operator's terminal on a host.
     pub fn terminal(&self, host: usize) -> Terminal {
         let machine = &self.machines[host];
@@ -548,6 +561,9 @@ fn master(instance: &Value) -> Option<Master> {
 impl Drop for Machines {
     fn drop(&mut self) {
         for host in 0..self.machines.len() {
+            if std::thread::panicking() {
+                self.print_logs(host);
+            }
             self.lose_power(host);
         }
     }
