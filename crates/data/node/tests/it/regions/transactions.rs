@@ -5,7 +5,7 @@ use protocol::global::{Call, Digests, Merged, SlotRange, WriteMode};
 use testkit::client::Client;
 use transactions::message::{Failure, Request, Response, Then};
 
-use super::{A, LONG_MS, Region, exchange, pair};
+use super::{A, B, LONG_MS, Region, exchange, pair};
 use crate::shard::{free_endpoint, text};
 use crate::sharded::transactions::{export, id, send, step};
 use crate::sharded::{at, shards, tell};
@@ -190,4 +190,21 @@ fn a_step_edits_a_large_bitmap_and_keeps_its_other_bits() {
     send(&mut link, &Request::End { id: id(1), is_committed: true });
     assert_equal(&mut a, &mut b);
     assert_eq!(b.say("BITCOUNT bits; DBSIZE"), format!("{} 1", (5 << 20) + 2));
+}
+
+#[test]
+fn committed_changes_inside_a_long_string_are_patches_that_win_as_a_whole() {
+    let (mut a, mut b) = pair();
+    let mut link = coordinator(&mut a);
+    a.say("SETRANGE bits 100000 x; SETRANGE lost 100000 x");
+    exchange(&mut a, &mut b);
+    b.say("DEL lost");
+    let before = a.batches(B).len();
+    let writes = ["SETBIT bits 1 1", "APPEND bits y", "BITFIELD lost SET u8 0 65 SET u8 8 66"];
+    send(&mut link, &step(1, 1, &writes, Then::Prepare));
+    send(&mut link, &Request::End { id: id(1), is_committed: true });
+    assert!(a.batches(B).len() - before < 10_000);
+    exchange(&mut a, &mut b);
+    assert_equal(&mut a, &mut b);
+    assert_eq!(b.say("GETBIT bits 1; GETRANGE bits -2 -1; GETRANGE lost 0 1"), "1 xy AB");
 }
