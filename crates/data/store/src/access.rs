@@ -3,24 +3,35 @@
 //! ```text
 //!   LRU   ┌ seconds, modulo 2^24 (194 days) ─────────┐
 //!   LFU   ┌ minutes of the last decay: 16 ┬ count: 8 ┐   count: logarithmic (Morris), 255 at most
+//!   LRFU  ┌ round of the last use: 16 ────┬ count: 8 ┐   count: the further rounds with a use, 15 at most
 //! ```
 //!
-//! Both are those of Redis, so OBJECT IDLETIME, OBJECT FREQ and the settings mean the same.
+//! The first two are those of Redis, so OBJECT IDLETIME, OBJECT FREQ and the settings mean the same.
+//!
+//! A *round* ends when a store has created a 64th as many keys as it has. So LRFU needs no setting for the pace of a cache,
+//! and a burst of uses counts once.
 
 use base::UnixMs;
 
+use crate::ghosts::{self, Ghosts};
 use crate::{Entry, Rng};
 
 const CLOCK_BITS: u32 = 24;
 /// Count of a new key, so that it is not evicted at once (Redis: LFU_INIT_VAL).
 const COUNT_NEW: u8 = 5;
+/// The rounds in which a store creates as many keys as it has.
+const ROUNDS_PER_TURNOVER: usize = 64;
 
 /// What the clocks of entries mean, and what time it is. Told by the shell once a turn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Access {
     pub now: UnixMs,
-    /// Clocks count frequency (an LFU policy is set), else recency.
+    /// Clocks count frequency (an LFU or LRFU policy is set), else recency.
     pub is_lfu: bool,
+    /// Clocks count rounds (an LRFU policy is set).
+    pub is_lrfu: bool,
+    /// The store counts the rounds itself, and ignores the round that it is told.
+    pub round: u16,
     /// Keys are evicted by recency (an LRU or LRM policy is set): snapshots keep it.
     pub is_lru: bool,
     /// Only writes count as uses (an LRM policy is set).
@@ -37,6 +48,8 @@ impl Default for Access {
         Access {
             now: UnixMs(0),
             is_lfu: false,
+            is_lrfu: false,
+            round: 0,
             is_lru: false,
             is_lrm: false,
             lfu_log_factor: 10,
@@ -48,7 +61,10 @@ impl Default for Access {
 impl Access {
     /// The clock of a new entry.
     pub fn fresh(&self) -> u32 {
-        if self.is_lfu { self.lfu_clock(COUNT_NEW) } else { self.seconds() }
+        match self.is_lfu {
+            true => self.lfu_clock(if self.is_lrfu { 0 } else { COUNT_NEW }),
+            false => self.seconds(),
+        }
     }
 
     /// The clock of an entry that is being used.
@@ -58,6 +74,10 @@ impl Access {
             return self.seconds();
         }
         let count = self.frequency(clock);
+        if self.is_lrfu {
+            let grows = count < ghosts::COUNT_MAX && self.idle_rounds(clock) > 0;
+            return self.lfu_clock(count + u8::from(grows));
+        }
         let above_new = u32::from(count.saturating_sub(COUNT_NEW));
         let chance =
             1.0 / f64::from(above_new.saturating_mul(self.lfu_log_factor).saturating_add(1));
@@ -70,9 +90,18 @@ impl Access {
         self.seconds().wrapping_sub(clock) & mask(CLOCK_BITS)
     }
 
-    /// The count after decay; meaningful for LFU clocks.
+    /// Rounds since the last use; meaningful for LRFU clocks.
+    pub fn idle_rounds(&self, clock: u32) -> u32 {
+        u32::from(self.round).wrapping_sub(clock >> 8) & mask(16)
+    }
+
+    /// The count after decay; meaningful for LFU and LRFU clocks.
     pub fn frequency(&self, clock: u32) -> u8 {
         let [count, ..] = clock.to_le_bytes();
+        if self.is_lrfu {
+            // The clock may be that of another policy.
+            return count.min(ghosts::COUNT_MAX);
+        }
         if self.lfu_decay_minutes == 0 {
             return count;
         }
@@ -91,7 +120,7 @@ impl Access {
     pub fn frequency_before(&self, clock: u32) -> u8 {
         let [count, ..] = clock.to_le_bytes();
         let minutes = self.minutes().wrapping_sub(clock >> 8) & mask(16);
-        if minutes > mask(16) / 2 { count } else { self.frequency(clock) }
+        if minutes > mask(16) / 2 && !self.is_lrfu { count } else { self.frequency(clock) }
     }
 
     /// The clock that says "idle for so many seconds" (RESTORE with IDLETIME, snapshots).
@@ -101,7 +130,8 @@ impl Access {
 
     /// The clock that says "this count" (RESTORE with FREQ, snapshots).
     pub fn lfu_clock(&self, count: u8) -> u32 {
-        (self.minutes() << 8) | u32::from(count)
+        let time = if self.is_lrfu { self.round.into() } else { self.minutes() };
+        (time << 8) | u32::from(count)
     }
 
     fn seconds(&self) -> u32 {
@@ -140,6 +170,10 @@ pub(crate) struct Clocks {
     recent_count: usize,
     /// The hash and the clock of the key that the running command has removed last.
     removed: Option<(u64, u32)>,
+    /// Empty unless an LRFU policy is set.
+    ghosts: Ghosts,
+    /// The keys that are still to be created in this round.
+    left_in_round: usize,
     /// For the chances of LFU counters only; no data depends on the generator.
     rng: Rng,
 }
@@ -156,6 +190,8 @@ impl Clocks {
             recent,
             recent_count: 0,
             removed: None,
+            ghosts: Ghosts::default(),
+            left_in_round: 0,
             rng,
         }
     }
@@ -165,7 +201,17 @@ impl Clocks {
         &self.access
     }
 
-    pub(crate) fn set_access(&mut self, access: Access) {
+    /// `keys` counts the keys of the store.
+    pub(crate) fn set_access(&mut self, mut access: Access, keys: impl FnOnce() -> usize) {
+        access.round = self.access.round;
+        if !access.is_lrfu {
+            (self.ghosts, self.left_in_round) = Default::default();
+        } else if self.left_in_round == 0 {
+            let keys = keys();
+            self.ghosts.fit(keys);
+            self.left_in_round = keys / ROUNDS_PER_TURNOVER + 1;
+            access.round = access.round.wrapping_add(1);
+        }
         (self.access, self.fresh) = (access, access.fresh());
         self.is_plain = !access.is_lfu && !access.is_lrm;
     }
@@ -195,6 +241,10 @@ impl Clocks {
         if let Some((_, clock)) = self.removed.filter(|(removed, _)| *removed == hash) {
             entry.set_clock(clock);
             self.touch_by_policy(entry, hash, Use::Change);
+        } else if self.access.is_lrfu {
+            self.left_in_round = self.left_in_round.saturating_sub(1);
+            let count = self.ghosts.count(hash).map_or(0, |count| count + 1);
+            entry.set_clock(self.access.lfu_clock(count));
         }
         self.remember(hash);
     }
@@ -202,6 +252,9 @@ impl Clocks {
     #[inline]
     pub(crate) fn note_removal(&mut self, entry: &Entry, hash: u64) {
         self.removed = Some((hash, entry.clock()));
+        if self.access.is_lrfu {
+            self.ghosts.insert(hash, self.access.frequency(entry.clock()));
+        }
     }
 
     #[inline]

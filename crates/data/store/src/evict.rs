@@ -1,4 +1,4 @@
-//! Which key goes when memory is full: the eight `maxmemory-policy` settings.
+//! Which key goes when memory is full: the values of `maxmemory-policy`.
 //!
 //! ```text
 //!   sample a few keys of each database ─▶ pool of the 16 best so far, by merit ─▶ the best that is still there
@@ -7,6 +7,9 @@
 //! The pool outlives a single eviction, so that good candidates that were met once are not forgotten: sampling
 //! 5 keys with a pool comes close to true LRU. Nothing is removed here; the caller turns the victim
 //! into a Delete.
+//!
+//! LRFU weighs recency against frequency: a key that was used in `n` rounds may stay idle `n²` times as long as a new key.
+//! So a scan replaces few keys that are in use, and a key that was popular still goes in the end.
 //!
 //! A sample costs mostly waits for memory. So a large store is sampled for several victims at once, and those waits overlap.
 
@@ -25,7 +28,7 @@ const POOL_KEYS_MAX: usize = 16;
 const ROUNDS_MAX: u32 = 16;
 /// The victims that one round samples for, if at least [`BATCH_KEYS_MIN`] keys may go.
 const BATCH_VICTIMS: usize = 4;
-/// Among fewer keys, each new key may be the best victim.
+/// A smaller store is sampled for each victim, because a key that is written meanwhile may well be the best victim.
 const BATCH_KEYS_MIN: usize = 512;
 /// Volatile keys that a random policy draws to find one in the slots that it may look at.
 const DRAWS_IN_SLOTS: usize = 32;
@@ -44,11 +47,13 @@ pub enum Policy {
     VolatileTtl,
     AllkeysLrm,
     VolatileLrm,
+    AllkeysLrfu,
+    VolatileLrfu,
 }
 
 impl Policy {
     /// All, in the order of the documentation.
-    pub const ALL: [Policy; 10] = [
+    pub const ALL: [Policy; 12] = [
         Policy::NoEviction,
         Policy::AllkeysLru,
         Policy::AllkeysLfu,
@@ -59,6 +64,8 @@ impl Policy {
         Policy::VolatileTtl,
         Policy::AllkeysLrm,
         Policy::VolatileLrm,
+        Policy::AllkeysLrfu,
+        Policy::VolatileLrfu,
     ];
 
     /// As in redis.conf.
@@ -74,6 +81,8 @@ impl Policy {
             Policy::VolatileTtl => "volatile-ttl",
             Policy::AllkeysLrm => "allkeys-lrm",
             Policy::VolatileLrm => "volatile-lrm",
+            Policy::AllkeysLrfu => "allkeys-lrfu",
+            Policy::VolatileLrfu => "volatile-lrfu",
         }
     }
 
@@ -84,7 +93,12 @@ impl Policy {
 
     /// Whether clocks must count frequency.
     pub fn is_lfu(self) -> bool {
-        matches!(self, Policy::AllkeysLfu | Policy::VolatileLfu)
+        matches!(self, Policy::AllkeysLfu | Policy::VolatileLfu) || self.is_lrfu()
+    }
+
+    /// Whether keys go by recency and frequency together.
+    pub fn is_lrfu(self) -> bool {
+        matches!(self, Policy::AllkeysLrfu | Policy::VolatileLrfu)
     }
 
     /// Whether keys go by when they were used last. Under LRM only a write is a use.
@@ -106,6 +120,7 @@ impl Policy {
                 | Policy::VolatileRandom
                 | Policy::VolatileTtl
                 | Policy::VolatileLrm
+                | Policy::VolatileLrfu
         )
     }
 
@@ -121,6 +136,11 @@ impl Policy {
             }
             Policy::AllkeysLfu | Policy::VolatileLfu => {
                 u64::from(u8::MAX - access.frequency(entry.clock()))
+            }
+            Policy::AllkeysLrfu | Policy::VolatileLrfu => {
+                let idle = u64::from(access.idle_rounds(entry.clock())) + 1;
+                let uses = u64::from(access.frequency(entry.clock())) + 1;
+                (idle << 16) / (uses * uses)
             }
             Policy::VolatileTtl => entry.expiry().map_or(0, |expiry| u64::MAX - expiry.0),
             Policy::NoEviction | Policy::AllkeysRandom | Policy::VolatileRandom => 0,

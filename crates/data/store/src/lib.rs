@@ -18,6 +18,7 @@ pub mod digest;
 mod environment;
 pub mod evict;
 pub mod expire;
+mod ghosts;
 mod graveyard;
 pub mod hash;
 pub mod indexes;

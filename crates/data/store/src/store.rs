@@ -179,7 +179,7 @@ impl Store {
 
     /// Tells the time and the meaning of the access clocks; once a turn.
     pub fn set_access(&mut self, access: Access) {
-        self.env.clocks.set_access(access);
+        self.env.clocks.set_access(access, || self.dbs.iter().map(Db::len).sum());
     }
 
     pub fn graveyard(&self) -> &Graveyard {

@@ -135,6 +135,8 @@ capabilities! {
     NoDisk = "no-disk", [Agent, Node, Proxy];
     /// Regions send the changed part of a long string or document. All regions must have this capability.
     Patches = "patches", [Agent, Node];
+    /// The values `allkeys-lrfu` and `volatile-lrfu` of `maxmemory-policy`.
+    Lrfu = "lrfu", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

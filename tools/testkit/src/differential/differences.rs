@@ -123,8 +123,8 @@ pub(super) const KNOWN: &[Known] = &[
         command: "CONFIG SET",
         release: None,
         redis: "allkeys-random, noeviction",
-        pollux: "allkeys-random, allkeys-lrm, noeviction",
-        reason: "the error also lists the eviction policies of Redis 8",
+        pollux: "allkeys-random, allkeys-lrm, noeviction, volatile-lrfu, allkeys-lrfu",
+        reason: "the error also lists the eviction policies of Redis 8, and those of Pollux",
         leaves_other_data: false,
     },
     Known {

@@ -175,7 +175,7 @@ fn due_keys_are_found_by_their_time_with_little_work() {
         loop {
             let mut due = Vec::new();
             let slice = expirer.keys(&mut store, 0, now, 64, &mut due);
-            assert!(slice.examined + slice.sorted < 300, "a slice is bounded: {slice:?}");
+            assert!(slice.examined + slice.sorted <= 2 * 64, "a slice is bounded: {slice:?}");
             work += slice.examined + slice.sorted;
             for key in due {
                 assert!(deadlines.remove(str::from_utf8(&key).unwrap()).unwrap() <= now);

@@ -167,3 +167,83 @@ fn policies_are_parsed_by_their_names() {
     }
     assert_eq!(Policy::parse("lru"), None);
 }
+
+/// A cache of [`KEYS`] keys that stores each key that it misses.
+struct Cache {
+    store: Store,
+    policy: Policy,
+    evictor: Evictor,
+    rng: Rng,
+}
+
+impl Cache {
+    fn new(policy: Policy) -> Cache {
+        Cache { store: new_store(), policy, evictor: Evictor::default(), rng: Rng::new(4) }
+    }
+
+    /// Reads a key each second. Returns the number of misses.
+    fn read(&mut self, keys: impl IntoIterator<Item = u64>) -> usize {
+        let Cache { store, policy, evictor, rng } = self;
+        let (is_lfu, is_lrfu) = (policy.is_lfu(), policy.is_lrfu());
+        let is_missed = |key: &[u8; 8]| {
+            let now = store.access().now.plus_ms(1000);
+            store.set_access(Access {
+                now,
+                is_lfu,
+                is_lrfu,
+                lfu_decay_minutes: 0,
+                ..Access::default()
+            });
+            store.begin_command(true);
+            if store.touch(0, Place::of(key), key, Use::Read).is_some() {
+                return false;
+            }
+            store.apply(0, &Effect::SetString { key, value: b"v", expiry: Expiry::Clear }).unwrap();
+            if store.db(0).len() as u64 > KEYS {
+                let victim = evictor.victim(store, *policy, 5, rng).unwrap();
+                store.apply(0, &Effect::Delete { key: &victim.key }).unwrap();
+            }
+            true
+        };
+        keys.into_iter().map(u64::to_le_bytes).filter(is_missed).count()
+    }
+
+    /// Reads 600 keys from `first` on so many times, with a new key after each fourth. Returns the misses of the last time.
+    fn work_on(&mut self, first: u64, times: u64) -> usize {
+        let mut misses = 0;
+        for time in 0..times {
+            misses = 0;
+            for key in (first..first + 600).step_by(4) {
+                misses += self.read(key..key + 4);
+                self.read([(time + 1) << 32 | key]);
+            }
+        }
+        misses
+    }
+}
+
+#[test]
+fn lrfu_resists_a_scan_as_lfu_does_and_follows_a_change_as_lru_does() {
+    let misses = |policy| {
+        let mut cache = Cache::new(policy);
+        cache.work_on(0, 10);
+        cache.read(10_000..13_000);
+        [cache.work_on(0, 1), cache.work_on(1_000, 10)]
+    };
+    let [lru, lfu, lrfu] =
+        [Policy::AllkeysLru, Policy::AllkeysLfu, Policy::AllkeysLrfu].map(misses);
+    assert!(lrfu[0] < lru[0] / 4, "after a scan: {lrfu:?}, LRU {lru:?}");
+    assert!(lrfu[1] < lfu[1] / 2, "after a change: {lrfu:?}, LFU {lfu:?}");
+}
+
+#[test]
+fn a_key_that_returns_soon_keeps_its_count() {
+    let mut cache = Cache::new(Policy::AllkeysLrfu);
+    cache.work_on(0, 5);
+    let key = &599u64.to_le_bytes();
+    let count = |store: &Store| store.access().frequency(store.db(0).get(key).unwrap().clock());
+    let before = count(&cache.store);
+    cache.store.apply(0, &Effect::Delete { key }).unwrap();
+    assert_eq!(cache.read([599]), 1);
+    assert!(before > 1 && count(&cache.store) == before + 1, "{before}");
+}

@@ -48,6 +48,7 @@ fn cases(size: Size) -> Vec<Case> {
             .bound(NODES_WRITE, AtMost(1.0))
             .goal(ALL_WRITE, AtMost(1.0)),
         WAITS.into_iter().fold(waits, |case, figure| case.goal(figure, TimesBest(1.0))),
+        super::misses::case(),
     ]
 }
 

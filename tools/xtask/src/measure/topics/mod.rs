@@ -7,6 +7,7 @@ mod flood;
 mod loading;
 mod memory;
 mod migration;
+mod misses;
 mod moves;
 mod regions;
 mod service;

@@ -182,15 +182,15 @@ impl Profile {
             );
             return Some((reason, self.set("maxmemory-policy=volatile-lru")));
         }
-        let scope = policy.strip_suffix("-lru").or(policy.strip_suffix("-random"))?;
+        let scope = ["-lru", "-lfu", "-random"].iter().find_map(|it| policy.strip_suffix(it))?;
         let (hits, lookups) = (usage.mean("hits"), usage.mean("hits") + usage.mean("misses"));
         (usage.mean("keys_evicted") > 0.0 && lookups >= 1.0 && hits < HIT_SHARE_MIN * lookups).then(|| {
             let reason = format!(
-                "Keys were evicted, and only {:.0} % of the look-ups found their key. LFU keeps the keys \
-                 that are read most often. Compare the hits afterwards.",
+                "Keys were evicted, and only {:.0} % of the look-ups found their key. LRFU keeps the keys \
+                 that are read both often and lately. Compare the hits afterwards.",
                 100.0 * hits / lookups
             );
-            (reason, self.set(format!("maxmemory-policy={scope}-lfu")))
+            (reason, self.set(format!("maxmemory-policy={scope}-lrfu")))
         })
     }
 

@@ -77,7 +77,7 @@ fn measurements_lead_to_commands() {
         ("memory_refusals:1 keys:9 keys_with_expiry:5", "maxmemory-policy=volatile-lru"),
         (
             "maxmemory-policy=allkeys-lru keys_evicted:1 hits:7 misses:3",
-            "maxmemory-policy=allkeys-lfu",
+            "maxmemory-policy=allkeys-lrfu",
         ),
         ("maxmemory-policy=allkeys-lru keys_evicted:1 hits:9 misses:1", ""),
         ("maxmemory-policy=allkeys-lru hits:7 misses:3", ""),

@@ -420,6 +420,8 @@ impl Settings {
         Access {
             now,
             is_lfu: self.maxmemory_policy.is_lfu(),
+            is_lrfu: self.maxmemory_policy.is_lrfu(),
+            round: 0,
             is_lru: self.maxmemory_policy.is_lru(),
             is_lrm: self.maxmemory_policy.is_lrm(),
             lfu_log_factor: self.lfu_log_factor,
