@@ -358,6 +358,8 @@ pub(crate) enum Counted {
     Client,
     /// At the node address.
     Peer,
+    /// Another node sends its messages and questions. Such links take none of the few places of peers.
+    Node,
     /// A proxy speaks for its clients.
     Proxied,
 }
@@ -398,6 +400,7 @@ pub struct Clients {
     is_measure_due: bool,
     last_id: u64,
     peers: usize,
+    nodes: usize,
     proxied: usize,
 }
 
@@ -423,6 +426,11 @@ impl Clients {
         self.by_id.len() - self.proxied
     }
 
+    /// Connections of users that came without a proxy.
+    pub(crate) fn direct(&self) -> usize {
+        self.count() - self.peers - self.nodes
+    }
+
     /// Connections of the cluster itself, at the node address.
     pub(crate) fn peers(&self) -> usize {
         self.peers
@@ -441,6 +449,7 @@ impl Clients {
         match counted {
             Counted::Client => {}
             Counted::Peer => self.peers += 1,
+            Counted::Node => self.nodes += 1,
             Counted::Proxied => self.proxied += 1,
         }
     }
@@ -449,6 +458,7 @@ impl Clients {
         match counted {
             Counted::Client => {}
             Counted::Peer => self.peers -= 1,
+            Counted::Node => self.nodes -= 1,
             Counted::Proxied => self.proxied -= 1,
         }
     }

@@ -427,8 +427,8 @@ impl Replication {
         }
         if let Some(link) = &mut upstream.link {
             let clients = &around.front.clients;
-            let internal = clients.peers() + around.front.proxies.member_count();
-            link.set_has_readers(clients.count() + clients.proxied() > internal);
+            let is_proxy_reading = clients.proxied() > around.front.proxies.member_count();
+            link.set_has_readers(clients.direct() > 0 || is_proxy_reading);
             if link.is_awaited() {
                 log.wake_when(Barrier::Written, applied);
             }

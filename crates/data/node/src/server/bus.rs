@@ -126,7 +126,7 @@ impl Node {
             return;
         }
         // There may be as many as the instance has nodes: they leave the places of agents and replicas free.
-        self.front.clients.count_as(token, Counted::Client);
+        self.front.clients.count_as(token, Counted::Node);
         if let Some(former) = former {
             self.front.close(former.token);
         }

@@ -125,7 +125,7 @@ fn present(cx: &NodeContext<'_>) -> [Figure; 14] {
     let checkpoint_bytes: u64 = checkpoints.iter().map(|checkpoint| checkpoint.bytes).sum();
     let waits_ms = log.map_or(0, |log| node.env.disk.waits_ms(awake_clock(), log.policy()));
     [
-        ("clients", clients.count().saturating_sub(clients.peers()) as u64),
+        ("clients", clients.direct() as u64),
         ("clients_limit", node.env.limits.maxclients as u64),
         ("clients_blocked", node.front.blocking.count() as u64),
         ("clients_memory_bytes", node.metrics.clients_bytes),

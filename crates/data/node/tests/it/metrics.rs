@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base::NodeId;
 use base::metric::{BUCKETS, Kind, METRICS, bucket, find};
 use testkit::wait::eventually;
 use wire::resp::response::Response;
@@ -135,4 +136,15 @@ fn both_ends_of_replication_count_what_passes() {
     second.make_replica(1, &one);
     second.until_at(10);
     assert_eq!(figures(&mut second)["ops"], 0, "what it had is not written again");
+}
+
+/// A replica with a client applies each batch at once, at a higher cost.
+#[test]
+fn the_link_of_another_node_is_no_client() {
+    let (_dir, node, mut agent) = one_node();
+    let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
+    call(&mut client, "PING");
+    let mut other = node.other_node(NodeId(9));
+    assert_eq!(text(&other.say("POLLUX LISTENS 0")), "OK");
+    assert_eq!(figures(&mut agent)["clients"], 1);
 }
