@@ -322,7 +322,15 @@ impl Roster {
 
     /// The group, with how long each server has been silent.
     pub(crate) fn status(&self, consensus: &Consensus, cluster: base::ClusterId) -> ClusterStatus {
-        let (servers, voters, now) = (consensus.servers(), consensus.voters(), clock::awake());
+        let (mut servers, mut voters) = (consensus.servers(), consensus.voters());
+        // Around a takeover, a server without a log and a server of the old group must not show a whole group.
+        if consensus.recorded_address(servers.own_id).is_none() && voters.len() > 1 {
+            voters.remove(&servers.own_id);
+        }
+        if is_of_later_group(self.foreign_revision(), consensus.state().revision) {
+            servers.leader = None;
+        }
+        let now = clock::awake();
         let seen = self.seen();
         let silent_ms = |id: ServerId| match id == servers.own_id {
             true => 0,

@@ -51,9 +51,11 @@ fn shards(status: &Value) -> impl Iterator<Item = &Value> {
 /// Waits until all config servers vote, and all nodes have the same ops as their masters.
 fn wait_whole(machines: &mut Machines) {
     let is_whole = |machines: &Machines| {
-        let servers = json(machines, B, &["config", "list"])?;
-        let votes = |it: &&Value| it["voter"] == true && it["silent_ms"].as_u64() < Some(3000);
         let status = json(machines, B, &["status"])?;
+        // Only the leader knows who votes.
+        let servers =
+            json(machines, B, &["config", "list"]).filter(|it| it["server"] == it["leader"])?;
+        let votes = |it: &&Value| it["voter"] == true && it["silent_ms"].as_u64() < Some(3000);
         let is_level = |shard: &Value| {
             let opid = &shard["nodes"][0]["opid"];
             let is_good = |node: &Value| node["state"] == "in-sync" && node["in_sync"] == true;
