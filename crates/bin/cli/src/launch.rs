@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use programs::{Launcher, Programs};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::out::Trouble;
 use crate::{args, roles, secrets};
@@ -19,7 +18,10 @@ pub(crate) fn service(
     serve: impl FnOnce(Arc<Programs>) -> Result<()>,
 ) -> Result<()> {
     roles::begin(detach);
-    raise_open_files_limit();
+    // A config server has several connections for each host, and an agent for each node. A shell allows 1,024 open files by default.
+    if let Err(error) = node::basics::boot::provide_descriptors(u32::MAX) {
+        tracing::warn!(%error, "the limit of open files stays as it is");
+    }
     let dir = std::path::absolute(dir).context("the working directory is gone")?;
     let dir = dir.join("programs").join(name);
     let failed = |error| {
@@ -37,14 +39,6 @@ pub(crate) fn service(
     }
     let arguments = without_token(&secrets::arguments()[1..]);
     std::process::exit(launcher.launch(&arguments, crate::REMOVED.into()).map_err(failed)?)
-}
-
-/// A config server has several connections for each host, and an agent for each node. A shell allows 1,024 open files by default.
-fn raise_open_files_limit() {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
-    }
 }
 
 /// The service has joined already, and the token must not appear in the process list.

@@ -17,10 +17,6 @@ use crate::out::Trouble;
 use crate::server::on_signals;
 use crate::{args, authority, config_server, membership, own_log};
 
-/// Connections that a config server may have at all of its ports.
-const CONNECTIONS_COUNT_MAX: u32 = 4096;
-/// Clients that a proxy may have if the system lets it: `maxclients` says later how many it takes.
-const PROXY_CLIENTS_COUNT_MAX: u32 = 65_536;
 /// `yes`: the control group of the process is there for the cluster alone, and may be divided. A unit of systemd that says so
 /// switches the division off when its main process has ended: see packaging/systemd.
 const OWN_CGROUP_VARIABLE: &str = "POLLUX_OWN_CGROUP";
@@ -88,10 +84,6 @@ pub(crate) async fn agent(args: &args::Agent, programs: Arc<Programs>) -> Result
 
 /// `pollux config`
 pub(crate) async fn config(args: &args::Config, programs: Arc<Programs>) -> Result<()> {
-    // As many clients as its ports take, besides its own files and links.
-    if let Err(error) = node::basics::boot::provide_descriptors(CONNECTIONS_COUNT_MAX) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
-    }
     let options = match config_server::options(args).await? {
         Some(options) => options,
         None => founder(&args.dir, args.id)?,
@@ -154,9 +146,6 @@ pub(crate) fn founder(dir: &Path, id: u8) -> Result<control::Options> {
 /// `pollux proxy`: runs until its agent, or SIGTERM, ends it.
 pub(crate) fn proxy(args: &args::Proxy) -> Result<()> {
     begin_kept(&args.detach);
-    if let Err(error) = node::basics::boot::provide_descriptors(PROXY_CLIENTS_COUNT_MAX) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
-    }
     let conf = proxy::Conf::read(&args.dir)
         .with_context(|| args.dir.join("proxy.conf").display().to_string())?;
     let proxy = proxy::Proxy::open(&args.dir, conf).context("cannot start the proxy")?;
