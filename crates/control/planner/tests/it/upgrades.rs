@@ -2,16 +2,17 @@
 
 use api::ProgramState::{Failed, Idle, New, Preparing, Previous, Ready};
 use api::{
-    Capabilities, Capability, LastExit, MaintenanceWindow, ProcessId, Program, ProgramReport,
-    Sha256, UpgradeRequest,
+    Capabilities, Capability, LastExit, MaintenanceWindow, MetricsReport, MetricsSample, ProcessId,
+    Program, ProgramReport, Sha256, UpgradeRequest, Usage,
 };
 use base::{NodeId, UnixMs};
+use planner::state::Command;
 use planner::upgrades::model::{Service, Step, Terms, UpgradeChange};
 use planner::upgrades::plan::{self, Next};
 use planner::upgrades::policy::{self, Due};
 
 use crate::state::apply;
-use crate::world::World;
+use crate::world::{CLUSTER, World};
 
 const HEALTHY: &str = "shard epoch 3 held node-1 pid 10 in-sync node-1,node-2\n\
     node-1 host a runs 10 master 3 ready at 3-500 acts\n\
@@ -42,6 +43,9 @@ fn world(facts: &str) -> World {
         "no-successor" => text.replace("host b runs", "host b priority 0 runs"),
         "strict" => text + "\ndurability strict",
         "proxy-down" => text.replace("serves", "down"),
+        "alone" => text
+            .replace(",node-2", "")
+            .replace("node-2 host b runs 20 replica 3 ready at 3-500\n", ""),
         _ => text,
     });
     let mut world = World::read(&text);
@@ -56,7 +60,26 @@ fn world(facts: &str) -> World {
         let seen = observed.nodes.get_mut(&NodeId(2)).expect("node-2");
         seen.last_exit = Some(LastExit { process, how, is_unexpected: true });
     }
+    if facts.contains("no-disk") {
+        let instance = world.desired.instances.get_mut("a").expect("the instance of a world");
+        instance.params.insert("persistence".into(), "none".into());
+    }
+    if facts.contains("full") {
+        fill_host_of_master(&mut world);
+    }
     world
+}
+
+/// The master has more data than its host has free memory.
+fn fill_host_of_master(World { desired, observed, .. }: &mut World) {
+    let master = observed.nodes.get_mut(&NodeId(1)).and_then(|seen| seen.state.as_mut());
+    let usage = Usage { keys: 1, data_bytes: 1 << 30, ..Usage::default() };
+    master.expect("node-1 runs").usage = Some(usage);
+    let values = [("host_memory_bytes", 2 << 30), ("host_memory_available_bytes", 1 << 20)];
+    let values = values.map(|(name, value)| (name.to_owned(), value)).into();
+    let samples = vec![MetricsSample { subject: "host/a".to_owned(), process: 1, values }];
+    let report = MetricsReport { cluster: CLUSTER, host: "a".into(), at_ms: UnixMs(0), samples };
+    observed.resources.hear(desired, &report);
 }
 
 /// A letter for each service: idle, waiting, fetching, ready, new, previous, `x` for failed, `-` for silent.
@@ -106,7 +129,10 @@ fn next(mut world: World, letters: &str, facts: &str) -> String {
     {
         Next::Wait(why) => format!("wait: {why}"),
         Next::Take(step) => step.to_string(),
-        Next::Switchover(_) => "switchover".to_owned(),
+        Next::Switchover(commands) => match commands[0] {
+            Command::StartSwitchover { .. } => "switchover".to_owned(),
+            _ => "new node".to_owned(),
+        },
         Next::GoBack(why) => format!("back: {why}"),
         Next::Done => "done".to_owned(),
     }
@@ -133,6 +159,9 @@ fn each_step_forward_needs_a_healthy_cluster() {
         ("nnnn", "node-1", "switchover"),
         ("nnnn", "node-1 no-successor", "wait: no replica of shard-0 of a can take over"),
         ("nnnn", "node-1 no-successor force", "node-1"),
+        ("nnnn", "node-1 no-disk", "switchover"),
+        ("nnnn", "node-1 alone no-disk", "new node"),
+        ("nnnn", "node-1 alone no-disk full force", "node-1"),
         ("nnnn", "", "done"),
     ] {
         let switched = if letters == "nnnn" && !facts.contains("repeated") { 4 } else { 0 };
@@ -189,6 +218,8 @@ fn the_check_names_the_obstacle() {
         ("iii-", "", true, "agent of host b does not report"),
         ("iiii", "behind", true, "node-2 of a is not in sync"),
         ("iiii", "no-successor", false, "is down while its master restarts"),
+        ("iiii", "alone no-disk", false, "passed"),
+        ("iiii", "alone no-disk full", false, "no room for a second copy, so it loses its data"),
         ("iiii", "strict", false, "refuses writes while a replica restarts"),
         ("iiii", "strict no-successor", true, "passed"),
     ] {
