@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use testkit::certificates::Authority;
 use testkit::client::{Client, Response};
 use testkit::cluster::{self, Instance, list};
-use testkit::ports::free_address;
+use testkit::ports::{free_address, free_row};
 use testkit::site::{self, Site};
 use testkit::wait::{try_within, within};
 
@@ -120,7 +120,10 @@ impl Deployment {
             ),
             Shape::Cluster(shards) | Shape::Nutcracker(shards) => {
                 let proxies = if args.contains("--proxies") { "" } else { "--proxies 1" };
-                up(cluster::running, format!("--shards {shards} {proxies}"))
+                let site = up(cluster::running, format!("--shards {shards} {proxies}"));
+                // The ports of the nodes count up from the endpoint's, so the next endpoint must lie beyond them.
+                free_row(2 * shards, 1);
+                site
             }
         };
         if !self.setup.changes.is_empty() {

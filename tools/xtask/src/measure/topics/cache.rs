@@ -13,7 +13,7 @@ use crate::measure::deployment::{Deployment, TIMEOUT, ask, count};
 use crate::measure::latency::{PacedLoad, percentile};
 use crate::measure::load::{CPU, Data, Load};
 use crate::measure::meters::Reading;
-use crate::measure::setup::{Lab, POLLUX, REDIS_8, Setup, Shape, VALKEY};
+use crate::measure::setup::{Lab, POLLUX, REDIS_8, Setup, Shape, VALKEY, on_cores, pin};
 
 pub(super) const CACHE: Topic = Topic {
     name: "cache",
@@ -56,8 +56,8 @@ fn writes(lab: &Lab, setup: Setup) -> Result<Figures> {
     let cache = Deployment::start(lab, setup)?;
     let (groups, request) = ([cache.nodes(), cache.pids()], Template::new(REQUEST));
     let load = PacedLoad { port: cache.port, request, keys: 100_000, rate: Some(50_000.0) };
-    // The start has its own writes.
-    load.during(pause(lab.size.pick(10, 5000, 5000)))?;
+    // A new cluster writes its state, and a backup of that state, for half a minute.
+    load.during(pause(lab.size.pick(10, 40_000, 40_000)))?;
     let before = groups.each_ref().map(|pids| Reading::take(pids));
     let seconds = load.during(pause(lab.size.pick(50, 60_000, 600_000)))?.seconds;
     let hourly = |at: usize| {
@@ -89,8 +89,11 @@ fn waits(lab: &Lab, setup: Setup) -> Result<Figures> {
         load.during(|| until("expiry", &mut || Ok(count(&mut client, "DBSIZE")? <= keys)))?;
     let sync = load.during(|| full_sync(&cache))?;
     load.keys = ENDLESS_KEYS;
-    let growth =
-        load.during(|| until("growth", &mut || Ok(count(&mut client, "DBSIZE")? > 3 * keys)))?;
+    // While the replica catches up, the scheduler would put master and clients on one core. A fork would inherit an earlier pin.
+    pin(cache.master_pid(), &[0])?;
+    let growth = on_cores(&[1], || {
+        load.during(|| until("growth", &mut || Ok(count(&mut client, "DBSIZE")? > 3 * keys)))
+    })?;
     let mut field = |section, name: &str| -> Result<u64> {
         let info = client.info(section)?;
         Ok(info.lines().find_map(|it| it.strip_prefix(name)).context("no field")?.parse()?)
@@ -99,8 +102,9 @@ fn waits(lab: &Lab, setup: Setup) -> Result<Figures> {
     let bytes = field("memory", "used_memory:")? + (1 << 20);
     let limit = format!("CONFIG SET maxmemory-policy allkeys-lru maxmemory {bytes}");
     ask(&mut cache.client()?, &limit)?;
-    let eviction =
-        load.during(|| until("eviction", &mut || Ok(field("stats", "evicted_keys:")? > keys)))?;
+    let eviction = on_cores(&[1], || {
+        load.during(|| until("eviction", &mut || Ok(field("stats", "evicted_keys:")? > keys)))
+    })?;
 
     let mut figures = Figures::from([("highest steady load, commands/s", highest)]);
     for (name, seen) in WAITS.into_iter().zip([expiry, sync, growth, eviction]) {

@@ -50,7 +50,7 @@ pub(super) fn case() -> Case {
 
 fn misses(lab: &Lab, setup: Setup) -> Result<Figures> {
     let (bytes, requests) =
-        lab.size.pick((4 << 20, 640), (24 << 20, 300_000), (256 << 20, 3_000_000));
+        lab.size.pick((4 << 20, 640), (64 << 20, 400_000), (512 << 20, 4_000_000));
     let mut figures = Figures::default();
     for shape in &SHAPES {
         let cache = Deployment::start(lab, setup)?;
