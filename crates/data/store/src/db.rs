@@ -324,7 +324,7 @@ impl Db {
     }
 
     /// The entry of a key that is being used, as a reader sees it.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn touch(
         &mut self,
         env: &mut Environment,

@@ -440,6 +440,7 @@ impl Entry {
         }
     }
 
+    #[inline]
     pub fn kind(&self) -> Kind {
         match self.form() {
             form::LIST => Kind::List,

@@ -156,6 +156,7 @@ impl Hash {
     }
 
     /// Whether the field is new. It expires no more.
+    #[inline]
     pub fn set(&mut self, field: &[u8], value: &[u8], limits: &Thresholds) -> bool {
         self.persist(field);
         self.set_and_keep(field, value, limits)
@@ -243,6 +244,7 @@ impl Hash {
     }
 
     /// Takes a field's deadline away; whether it had one.
+    #[inline]
     pub fn persist(&mut self, field: &[u8]) -> bool {
         match &mut self.form {
             Form::Fixed(_) => false,

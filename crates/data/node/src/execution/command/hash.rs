@@ -6,6 +6,7 @@ mod options;
 
 use base::extended::Extended;
 use base::number::parse_i64;
+use store::Kind;
 use store::hash::Visible;
 use wire::effect::Effect;
 use wire::listpack::{Element, TextBuffer};
@@ -53,7 +54,9 @@ fn set_pairs(cx: &mut CommandContext<'_>, args: &Args<'_>, name: &str) -> Result
         return Err(ErrorReply::wrong_arity(name).into());
     }
     let key = args.key(1);
-    cx.keys.peek_hash(key)?;
+    if cx.keys.peek_entry(key).is_some_and(|entry| entry.kind() != Kind::Hash) {
+        return Err(ErrorReply::WRONG_TYPE.into());
+    }
     Ok(cx.keys.apply_to_hash("hset", key, &Effect::HashSet { key, pairs: args.from(2) })?.0)
 }
 
