@@ -9,6 +9,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+// Only its files are read.
+use lua_src as _;
+
 /// What scripts must not have, or what is written anew in Rust.
 const LEFT_OUT: [&str; 8] = [
     "ldblib.c",

@@ -21,6 +21,7 @@ use anyhow::Result;
 use api::client::Client;
 use api::{CreateInvite, JoinAnswer, JoinRequest, JoiningHost, Place};
 use base::ShardId;
+use workspace_hack as _;
 
 /// The memory of each host.
 pub const HOST_BYTES: u64 = 64 << 30;

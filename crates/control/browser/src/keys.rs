@@ -282,7 +282,7 @@ async fn describe(
         }
         let received = client.send(selector, SendOptions::new(db, Access::Read), &batch).await?;
         note_node(page, received.node);
-        let answers = received.replies.chunks_exact(3);
+        let answers = received.replies.as_chunks::<3>().0;
         page.keys.extend(keys.iter().zip(answers).filter_map(|(key, answers)| info(key, answers)));
     }
     Ok(())

@@ -65,7 +65,7 @@ pub async fn find_prefixes(
                 }
                 let options = SendOptions::new(request.db, Access::Read);
                 let received = client.send(step.selector, options, &batch).await?;
-                for (key, answers) in keys.iter().zip(received.replies.chunks_exact(2)) {
+                for (key, answers) in keys.iter().zip(received.replies.as_chunks::<2>().0) {
                     let prefix = prefix(key, request.separator.as_bytes(), request.depth);
                     let share: &mut PrefixTotals = shares.entry(prefix.to_vec()).or_default();
                     share.keys += 1;

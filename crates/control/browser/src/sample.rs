@@ -34,9 +34,8 @@ pub async fn sample_collections(
             }
             let received =
                 client.send(found.selector, SendOptions::new(0, Access::Read), &batch).await?;
-            sizes.extend(received.replies.chunks_exact(2).map(|pair| CollectionSize {
-                elements: number(&pair[0]),
-                memory_bytes: number(&pair[1]),
+            sizes.extend(received.replies.as_chunks().0.iter().map(|[elements, bytes]| {
+                CollectionSize { elements: number(elements), memory_bytes: number(bytes) }
             }));
         }
         samples.push((kind, sizes));

@@ -213,7 +213,7 @@ mod tests {
         apply(&mut state, Command::JoinHost { host: "a".into(), place: Default::default() });
         assert!(!state.events.is_empty(), "they have fields that are left out");
         let command = Command::Restore { state: Box::new(state), from: "a file".into() };
-        let bytes = postcard::to_allocvec(&command).unwrap();
+        let bytes = postcard::to_vec(&command).unwrap();
         assert_eq!(postcard::from_bytes::<Command>(&bytes).unwrap(), command);
     }
 }

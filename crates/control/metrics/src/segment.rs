@@ -198,7 +198,7 @@ fn take_record(input: &mut &[u8]) -> Option<(Chunk, u64)> {
     let (at, blocks) = blocks.split_first_chunk()?;
     let mut at = u64::from_le_bytes(*at);
     let mut entries = Vec::with_capacity(blocks.len() / ENTRY_BYTES);
-    for entry in blocks.chunks_exact(ENTRY_BYTES) {
+    for entry in blocks.as_chunks::<ENTRY_BYTES>().0 {
         let (subject, entry) = entry.split_first_chunk()?;
         let (length, checksum) = entry.split_first_chunk()?;
         let length = u32::from_le_bytes(*length);

@@ -39,7 +39,7 @@ pub enum Notice {
 
 impl Request {
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("messages are plain data")
+        postcard::to_vec(self).expect("messages are plain data")
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
@@ -49,7 +49,7 @@ impl Request {
 
 impl Notice {
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("messages are plain data")
+        postcard::to_vec(self).expect("messages are plain data")
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {

@@ -39,8 +39,8 @@ const LEVELS: &[(&str, u32)] =
 pub fn sha1_hex(bytes: &[u8]) -> [u8; 40] {
     let digest = Sha1::digest(bytes);
     let mut text = [0; 40];
-    for (pair, byte) in text.chunks_exact_mut(2).zip(digest) {
-        pair.copy_from_slice(&base::hex::digits(byte));
+    for (pair, byte) in text.as_chunks_mut().0.iter_mut().zip(digest) {
+        *pair = base::hex::digits(byte);
     }
     text
 }

@@ -9,7 +9,6 @@ use trust::Role;
 
 use crate::conf::Conf;
 use crate::hub::{Hub, Pause, View};
-use crate::scripts::sha_of;
 
 #[derive(Debug)]
 pub(crate) struct Env {
@@ -42,7 +41,7 @@ impl Env {
     }
 
     pub(crate) fn remember_script(&self, text: &[u8], stays: bool) {
-        let (sha, now_us) = (sha_of(text), self.hub.now_us());
+        let (sha, now_us) = (lua::sha1_hex(text), self.hub.now_us());
         self.hub.scripts().remember(sha, text, stays, now_us);
     }
 

@@ -4,8 +4,6 @@ use std::collections::HashMap;
 use std::mem;
 use std::sync::Arc;
 
-use sha1::{Digest as _, Sha1};
-
 /// When the recent scripts reach one of these bounds, the older ones are forgotten. Shards still have those.
 const RECENT_COUNT_MAX: usize = 2048;
 const RECENT_BYTES_MAX: usize = 16 << 20;
@@ -18,14 +16,6 @@ pub(crate) fn parse_sha(word: &[u8]) -> Option<Sha> {
     let mut sha = Sha::try_from(word).ok()?;
     sha.make_ascii_lowercase();
     Some(sha)
-}
-
-pub(crate) fn sha_of(text: &[u8]) -> Sha {
-    let mut sha = [0; 40];
-    for (pair, byte) in sha.chunks_exact_mut(2).zip(Sha1::digest(text)) {
-        pair.copy_from_slice(&base::hex::digits(byte));
-    }
-    sha
 }
 
 #[derive(Clone, Debug)]
@@ -84,8 +74,8 @@ mod tests {
     fn scripts_in_use_outlast_a_flood_of_others() {
         let mut scripts = Scripts::default();
         let remember = |scripts: &mut Scripts, text: &str| {
-            scripts.remember(sha_of(text.as_bytes()), text.as_bytes(), false, 0);
-            sha_of(text.as_bytes())
+            scripts.remember(lua::sha1_hex(text.as_bytes()), text.as_bytes(), false, 0);
+            lua::sha1_hex(text.as_bytes())
         };
         let (used, unused) = (remember(&mut scripts, "return 1"), remember(&mut scripts, "x"));
         assert_eq!(Some(used), parse_sha(b"E0E1F9FABFC9D4800C877A703B823AC0578FF8DB"));

@@ -263,7 +263,7 @@ pub enum State {
 }
 
 pub fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("messages are plain data")
+    postcard::to_vec(value).expect("messages are plain data")
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {

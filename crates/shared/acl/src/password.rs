@@ -21,8 +21,8 @@ impl PasswordHash {
         };
         let text: &[u8; 64] = text.try_into().ok()?;
         let mut hash = [0; 32];
-        for (byte, pair) in hash.iter_mut().zip(text.chunks_exact(2)) {
-            *byte = digit(pair[0])? << 4 | digit(pair[1])?;
+        for (byte, &[high, low]) in hash.iter_mut().zip(text.as_chunks().0) {
+            *byte = digit(high)? << 4 | digit(low)?;
         }
         Some(PasswordHash(hash))
     }

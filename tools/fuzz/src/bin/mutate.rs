@@ -1,5 +1,7 @@
 //! Runs one target on mutations of its seeds for some seconds: `mutate <target> <seconds> [seed]`.
 
+#![expect(clippy::print_stdout, reason = "a program for the terminal")]
+
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 use std::{env, fs, process};

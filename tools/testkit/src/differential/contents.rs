@@ -121,9 +121,9 @@ fn text(kind: &[u8], value: &Frame) -> String {
 
 /// Versions write them with more or fewer digits, and whether a zero keeps its sign depends on the encoding.
 fn scores(value: &Frame) -> String {
-    let pairs = value.items().unwrap_or_default().chunks_exact(2).map(|pair| {
-        let score = pair[1].text().and_then(compare::number).unwrap_or(f64::NAN) + 0.0;
-        format!("{} {score}", pair[0])
+    let pairs = value.items().unwrap_or_default().as_chunks().0.iter().map(|[member, score]| {
+        let score = score.text().and_then(compare::number).unwrap_or(f64::NAN) + 0.0;
+        format!("{member} {score}")
     });
     pairs.collect::<Vec<String>>().join(", ")
 }

@@ -20,7 +20,7 @@ use super::duel::{Duel, Report};
 use super::frame::Frame;
 use super::keyspace::{self, Scope};
 use super::payload;
-use super::script::{CLIENTS, SUBSCRIBER, Script, Step};
+use super::script::{SUBSCRIBER, Script, Step};
 use super::values::client_of;
 use crate::client::Client;
 
@@ -184,8 +184,8 @@ impl<'a> Stage<'a> {
         for (name, value) in &script.settings {
             stage.control.both(&[b"CONFIG", b"SET", name.as_bytes(), value.as_bytes()])?;
         }
-        for client in 0..CLIENTS {
-            stage.actors.push(Actor::new(duel, script.resp3[client])?);
+        for is_resp3 in script.resp3 {
+            stage.actors.push(Actor::new(duel, is_resp3)?);
         }
         Ok(stage)
     }

@@ -1,6 +1,6 @@
 //! A leader that stops on purpose hands its leadership over. The other servers then need not wait for its heartbeats to time out.
 //!
-//! Leases of shards stay safe: openraft 0.10.0-alpha.37 confirms no leadership once a transfer has begun
+//! Leases of shards stay safe: openraft 0.10.2 confirms no leadership once a transfer has begun
 //! (`RaftCore::ensure_leader_handler`), so the old leader grants no lease after that moment.
 //! Servers up to version 0.5.0 do not know the message, and hold an election after the timeout.
 

@@ -7,14 +7,14 @@
 //! An even number of voters survives no more losses than one less, so a second server waits for the third, a fourth for the
 //! fifth. After a removal the others keep their votes, and the next one that joins gets one at once.
 //!
-//! What this module relies on in openraft 0.10.0-alpha.37:
+//! What this module relies on in openraft 0.10.2:
 //!
 //! | fact | source | so |
 //! |---|---|---|
 //! | a membership counts as soon as it is in the log, and no other follows until it is committed | `MembershipState::ensure_committed` | a majority of the new voters must answer first |
 //! | a change of voters is two entries, joint and final, and the caller's future writes the second | `ManagementApi::change_membership_with_payload` | any leader ends a joint membership that it finds |
 //! | a leader that has become a learner keeps leading | `is_removed_leader` in `core/step_down_watcher.rs` | it is made to hand over |
-//! | a leader that hands over sends no heartbeats | `RaftCore::send_heartbeat` | the voters hold an election, also if the successor is down |
+//! | a leader that hands over sends no heartbeats | `LeaderHandler::heartbeat_is_allowed` | the voters hold an election, also if the successor is down |
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -144,7 +144,7 @@ impl Consensus {
             return self.change_voters(|voters| voters, retains).await;
         }
         let is_learner =
-            metrics.membership_config.membership().learner_ids().any(|id| id == metrics.id);
+            metrics.membership_config.membership().non_write_voter_ids().any(|id| id == metrics.id);
         if is_learner {
             self.hand_over().await;
         }
@@ -203,7 +203,7 @@ impl Consensus {
             let matched = replication.get(id).and_then(|matched| matched.as_ref());
             matched.is_some_and(|matched| matched.index >= needed)
         };
-        metrics.membership_config.membership().learner_ids().filter(is_ready).collect()
+        metrics.membership_config.membership().non_write_voter_ids().filter(is_ready).collect()
     }
 
     /// The voters when the change that is under way has ended.

@@ -5,6 +5,7 @@
 //! ```
 
 mod addresses;
+mod append_reply;
 mod handover;
 mod identity;
 mod log;
@@ -33,6 +34,7 @@ pub(crate) use net::{BODY_BYTES_MAX, ServeError};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
 use openraft::impls::leader_id_std;
+use openraft::raft::WriteOption;
 use openraft::{BasicNode, Config, EntryPayload, ReadPolicy, ServerState, SnapshotPolicy};
 use planner::config_recovery::model::is_of_later_group;
 use planner::state::{Applied, Command, Proposal, Rejected, State};
@@ -398,11 +400,11 @@ impl Consensus {
         if proposals.is_empty() {
             return Ok(());
         }
-        let bytes = postcard::to_allocvec(&proposals).map_or(0, |bytes| bytes.len());
+        let bytes = postcard::to_vec(&proposals).map_or(0, |bytes| bytes.len());
         let patience = (PROPOSE_TIMEOUT + net::transfer_time_max(bytes)).min(PROPOSE_TIMEOUT_MAX);
         let write = async {
             // The answers come in the order of the proposals (`Raft::client_write_many`).
-            let answers = self.raft.client_write_many(proposals).await;
+            let answers = self.raft.client_write_many(proposals, WriteOption::default()).await;
             let mut answers = answers.map_err(|error| error.to_string())?;
             while let Some(answer) = answers.next().await {
                 results.push(match answer.map_err(|error| error.to_string())? {

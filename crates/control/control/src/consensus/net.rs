@@ -16,7 +16,7 @@ use openraft::errors::{
 };
 use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -25,6 +25,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::append_reply::AppendReply;
 use super::identity::{Identity, Misdirected};
 use super::{Addresses, Raft, ServerId, Snapshot, SnapshotMeta, TypeConfig, Vote};
 use crate::peers::Peers;
@@ -129,7 +130,7 @@ impl Peer {
         request: &Q,
         option: &RPCOption,
     ) -> Result<A, RPCError<TypeConfig>> {
-        let body = postcard::to_allocvec(request)
+        let body = postcard::to_vec(request)
             .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         let patience = option.hard_ttl() + transfer_time_max(body.len());
         let address = self.network.addresses.of(self.target, &self.address);
@@ -183,8 +184,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call(RPCTypes::AppendEntries, "append", &rpc, &option).await
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let reply: AppendReply =
+            self.call(RPCTypes::AppendEntries, "append", &rpc, &option).await?;
+        reply.into_result(&rpc).ok_or_else(|| {
+            RPCError::Network(NetworkError::from_string("a conflict at the start of the log"))
+        })
     }
 
     async fn vote(
@@ -232,7 +237,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ServeError {
     #[error("not a Raft message: {0}")]
-    Malformed(#[from] postcard::Error),
+    Malformed(String),
     #[error(transparent)]
     Misdirected(#[from] Misdirected),
     #[error(
@@ -250,7 +255,9 @@ pub(crate) async fn serve(
     body: &Bytes,
 ) -> Option<Result<Vec<u8>, ServeError>> {
     Some(match path {
-        "append" => answer(body, |rpc| raft.append_entries(rpc)).await,
+        "append" => {
+            answer(body, async |rpc| raft.append_entries(rpc).await.map(AppendReply::from)).await
+        }
         "vote" => answer(body, |rpc| raft.vote(rpc)).await,
         "pre-vote" => answer(body, |rpc| raft.pre_vote(rpc)).await,
         "transfer-leader" => answer(body, |rpc| raft.handle_transfer_leader(rpc)).await,
@@ -274,9 +281,10 @@ where
     E: std::fmt::Display,
     F: Future<Output = Result<A, E>>,
 {
-    let request = postcard::from_bytes(body)?;
+    let request =
+        postcard::from_bytes(body).map_err(|error| ServeError::Malformed(error.to_string()))?;
     let answer = handle(request).await.map_err(|error| ServeError::Raft(error.to_string()))?;
-    Ok(postcard::to_allocvec(&answer)?)
+    postcard::to_vec(&answer).map_err(|error| ServeError::Raft(error.to_string()))
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Keeps the group consistent when disks of config servers go back in time. Raft assumes that they never do.
 //!
-//! What this module relies on in openraft 0.10.0-alpha.37:
+//! What this module relies on in openraft 0.10.2:
 //!
 //! | fact | source | so |
 //! |---|---|---|
-//! | a restarted leader goes on in its term, and would reuse the ids of entries that it has lost | `Engine::startup` | `enable_leader_restore` is off |
+//! | a restarted leader is a candidate at once, even with an older copy | `Engine::startup` | `enable_leader_restore` is off |
 //! | a leader sends lost entries again only with `allow_log_reversion` | `update_conflicting` in `progress/entry/update.rs` | that option is on |
 //! | a voter compares a candidate only with its own log, so older copies can elect each other | `Engine::handle_vote_req` | a restarted server is no candidate while another voter has applied more |
 //! | a follower assumes that its committed entries are those of the leader | `LogStateReader::has_log_id` | the follower compares, and fetches the whole log after a *fork* |

@@ -9,6 +9,10 @@ use redb::{Database, StorageBackend};
 use tempfile::TempDir;
 use testkit::wait::eventually_async;
 
+use openraft::raft::VoteRequest;
+use redb::BackendError;
+
+use super::append_reply::AppendReply;
 use super::*;
 
 fn identity() -> Arc<Identity> {
@@ -40,16 +44,31 @@ async fn the_store_passes_the_conformance_suite() {
 /// Raft's messages name a command by its position in the enum.
 #[test]
 fn released_commands_keep_their_positions() {
-    let position = |command: Command| postcard::to_allocvec(&command).expect("bytes")[0];
+    let position = |command: Command| postcard::to_vec(&command).expect("bytes")[0];
     assert_eq!(position(Command::EndDrill { id: 1, is_back: true }), 46, "the last one of 0.1.0");
     let change = planner::users::model::PeopleChange::OpenReading { is_open: true };
     assert_eq!(position(change.into()), 75, "the last one of 0.2.0");
 }
 
+/// Config servers of two releases talk to each other during an upgrade. The bytes are those of 0.1.0 to 0.5.0.
+#[test]
+fn votes_and_replies_keep_their_bytes() {
+    let vote = Vote::new(7, 2);
+    let request = postcard::to_vec(&VoteRequest::<TypeConfig>::new(vote, None));
+    assert_eq!(request.expect("bytes"), [7, 2, 0, 0, 0]);
+    for (reply, bytes) in [
+        (AppendReply::Success, &[0][..]),
+        (AppendReply::Conflict, &[2]),
+        (AppendReply::HigherVote(vote), &[3, 7, 2, 0]),
+    ] {
+        assert_eq!(postcard::to_vec(&reply).expect("bytes"), bytes, "{reply:?}");
+    }
+}
+
 #[test]
 fn capabilities_cross_the_network() {
     let command = Command::SetCapabilities { common: Capabilities::ALL };
-    let bytes = postcard::to_allocvec(&command).expect("bytes");
+    let bytes = postcard::to_vec(&command).expect("bytes");
     assert_eq!(postcard::from_bytes::<Command>(&bytes).expect("a command"), command);
 }
 
@@ -61,26 +80,26 @@ struct Disk {
 }
 
 impl StorageBackend for Disk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.memory.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.memory.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.memory.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         match self.is_broken.load(Ordering::SeqCst) {
-            true => Err(io::Error::other("the disk is broken")),
+            true => Err(io::Error::other("the disk is broken").into()),
             false => self.memory.sync_data(),
         }
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.memory.write(offset, data)
     }
 }

@@ -291,7 +291,7 @@ impl Metrics {
     async fn measure(self: &Arc<Metrics>, controller: &Controller, peers: &Peers) {
         let process = clock::unix_ms().0;
         let consensus = &controller.consensus;
-        for count in 0_u64.. {
+        for count in 0..=u64::MAX {
             let pace = controller.pace();
             let recovery = match count.is_multiple_of(LOOK_AT_ARCHIVES.max(pace.metrics_seconds()))
             {

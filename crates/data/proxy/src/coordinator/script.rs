@@ -15,7 +15,7 @@ use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use super::run::{Replied, Run, command_of, error_reply};
 use crate::busy_scripts::BusyScript;
 use crate::request::Command;
-use crate::scripts::{Sha, parse_sha, sha_of};
+use crate::scripts::{Sha, parse_sha};
 use crate::settings::Settings;
 use crate::split::Raw;
 
@@ -112,7 +112,7 @@ impl Interpreter {
         word: &[u8],
     ) -> Result<Result<Compiled, ErrorReply>, Failure> {
         let (sha, text) = match spec.name.trim_end_matches("_ro") {
-            "eval" => (Some(sha_of(word)), None),
+            "eval" => (Some(lua::sha1_hex(word)), None),
             "evalsha" => {
                 let mut scripts = run.attempt.links.hub.scripts();
                 let found =
@@ -130,7 +130,7 @@ impl Interpreter {
         let name = spec.name.replace("sha", "");
         let question = command_of(&[name.as_bytes(), text.as_deref().unwrap_or(word), b"0"]);
         let description = run.attempt.links.block_on(run.send_to(run.home, &question))?;
-        let key = (sha.unwrap_or_else(|| sha_of(&description)), is_read_only);
+        let key = (sha.unwrap_or_else(|| lua::sha1_hex(&description)), is_read_only);
         if let Some(compiled) = self.compiled.get(&key) {
             return Ok(Ok(compiled.clone()));
         }

@@ -49,7 +49,7 @@ impl Endpoint {
             && !env.view.routes.shards.is_empty()
             && env.view.health.unfit.is_none()
             && env.number < env.view.threads();
-        let plain = Some(settings.listen).filter(|_| is_wanted && !settings.is_tls_only);
+        let plain = (is_wanted && !settings.is_tls_only).then_some(settings.listen);
         let tls = settings.tls.as_ref().filter(|_| is_wanted);
         let mut trouble = tls.and_then(|tls| tls.trouble.clone());
         let acceptor = tls.and_then(|tls| tls.acceptor.as_ref());

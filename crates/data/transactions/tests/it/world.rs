@@ -124,7 +124,7 @@ impl Shard {
                     let line = words[0]
                         .iter()
                         .fold(amount.to_string(), |line, byte| format!("{line} {byte}"));
-                    redo.extend(line.bytes().chain([b'\n']));
+                    redo.extend(line.bytes().chain(*b"\n"));
                 }
             }
             replies.push(encode(&(before + amount)));

@@ -60,8 +60,7 @@ impl Response {
         match self {
             Response::Map(pairs) => pairs.iter().find(|(k, _)| is_key(k)).map(|(_, value)| value),
             Response::Array(items) => {
-                let mut pairs = items.chunks_exact(2);
-                pairs.find(|pair| is_key(&pair[0])).map(|pair| &pair[1])
+                items.as_chunks().0.iter().find(|[key, _]| is_key(key)).map(|[_, value]| value)
             }
             _ => None,
         }

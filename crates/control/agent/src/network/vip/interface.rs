@@ -161,7 +161,7 @@ impl Surroundings {
             let Some(network) = network(one).filter(|_| is_up) else { continue };
             if one.interface_name.ends_with(MARK) {
                 // A routed address was never checked with the neighbours.
-                found.for_masters.extend(Some(network.address).filter(|_| !is_loopback));
+                found.for_masters.extend((!is_loopback).then_some(network.address));
                 continue;
             }
             // An address with a label (`eth0:1`) is listed under that.

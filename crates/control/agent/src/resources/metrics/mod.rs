@@ -123,7 +123,7 @@ pub(crate) async fn keep(host: Arc<Host>, start: u64, running: watch::Receiver<O
         senders: BTreeMap::new(),
     };
     let mut tick = every(EVERY);
-    for second in 0_u64.. {
+    for second in 0..=u64::MAX {
         tick.tick().await;
         if !second.is_multiple_of(reporter.host.board.seconds.load(Ordering::Relaxed).max(1)) {
             continue;

@@ -165,7 +165,7 @@ fn report(report: &mut String, what: Arguments<'_>) {
 
 /// Replaces the aclfile by `lines`. Who may read it stays as it was; a new file is for its user only.
 pub(crate) fn save(path: &Path, lines: impl Iterator<Item = Vec<u8>>) -> io::Result<()> {
-    let text: Vec<u8> = lines.flat_map(|line| line.into_iter().chain([b'\n'])).collect();
+    let text: Vec<u8> = lines.flat_map(|line| line.into_iter().chain(*b"\n")).collect();
     base::file::rewrite(path, &text)
 }
 

@@ -237,7 +237,7 @@ fn write_arguments(reply: &mut ReplyWriter<'_>, arguments: &[Argument]) {
         .collect();
         // What a syntax line shows; a choice and a block are shown by what is in them.
         let shown = argument.display.unwrap_or(argument.name);
-        let display = Some(shown).filter(|_| argument.arguments.is_empty());
+        let display = argument.arguments.is_empty().then_some(shown);
         let texts = [
             ("display_text", display),
             ("token", argument.token),

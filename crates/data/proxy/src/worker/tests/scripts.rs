@@ -1,11 +1,10 @@
 //! Scripts belong to the instance.
 
 use super::bench::Bench;
-use crate::scripts::sha_of;
 
 /// EVALSHA of the script `x`.
 fn call(key: &str) -> String {
-    format!("EVALSHA {} 1 {key}", str::from_utf8(&sha_of(b"x")).unwrap())
+    format!("EVALSHA {} 1 {key}", str::from_utf8(&lua::sha1_hex(b"x")).unwrap())
 }
 
 #[test]

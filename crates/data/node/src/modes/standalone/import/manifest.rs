@@ -100,7 +100,12 @@ fn parse_entry(line: &str) -> Option<Entry> {
     let words: Vec<&str> = (spans.iter().map(|span| std::str::from_utf8(span.of(&line)).ok()))
         .collect::<Option<_>>()?;
     let value = |name: &str| {
-        words.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name)).map(|pair| pair[1])
+        words
+            .as_chunks()
+            .0
+            .iter()
+            .find(|[key, _]| key.eq_ignore_ascii_case(name))
+            .map(|[_, it]| *it)
     };
     let name = value("file")?;
     // Only files of that directory are meant.
