@@ -73,7 +73,7 @@ pub enum IssueError {
 impl Authority {
     /// A new one, of a new key.
     pub fn create(cluster: ClusterId, now: UnixMs) -> Result<Authority, IssueError> {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let certificate = authority_params(cluster, now).self_signed(&key)?.pem();
         Ok(Authority { cluster, made_at: now, certificate, key: key.serialize_pem() })
     }
@@ -142,6 +142,11 @@ impl Authority {
             expires_at,
         })
     }
+}
+
+/// The curve is named, because signers of all releases take only P-256, and the default of rcgen changes.
+pub(crate) fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 /// SHA-256 of a certificate (PEM), in hexadecimal. `None`: it is no certificate.

@@ -75,7 +75,7 @@ pub struct NewKey(KeyPair);
 
 impl NewKey {
     pub fn generate() -> Result<NewKey, IdentityError> {
-        Ok(NewKey(KeyPair::generate()?))
+        Ok(NewKey(crate::authority::new_key()?))
     }
 
     /// What the signer gets: a point of P-256, in hexadecimal.
