@@ -3,7 +3,7 @@
 //! A slab of jemalloc is a few pages with allocations of one size class, up to 14 KiB. It goes back to the system only when all of them are
 //! freed.
 //!
-//! The names and structures are those of jemalloc 5.3: `src/ctl.c` and `include/jemalloc/internal/inspect.h`.
+//! The names and structures are those of jemalloc 5.4: `src/ctl.c` and `include/jemalloc/internal/inspect.h`.
 
 use std::ffi::{CStr, c_uint, c_void};
 use std::marker::PhantomData;
@@ -96,19 +96,13 @@ impl Question {
     }
 }
 
-/// The answer of `experimental.utilization.query`.
+/// The answer of `experimental.utilization.batch_query` for one address. A large allocation has one place, which is not free.
 #[repr(C)]
 #[derive(Default)]
 struct Utilization {
-    /// Address of the slab that takes the next allocation of this size class.
-    current: usize,
-    /// Of the slab that was asked about: free places, all places, bytes. A large allocation has one place, which is not free.
     free: usize,
     places: usize,
     bytes: usize,
-    /// Of all slabs of its size class.
-    class_free: usize,
-    class_places: usize,
 }
 
 /// Tells which allocations should move.
@@ -127,7 +121,7 @@ impl Slabs {
     /// `None`: this jemalloc does not tell.
     pub fn open() -> Option<Slabs> {
         let arena = Question::named(c"arenas.lookup")?;
-        let utilization = Question::named(c"experimental.utilization.query")?;
+        let utilization = Question::named(c"experimental.utilization.batch_query")?;
         let had_cache = use_cache(false)?;
         heap::use_cache(false);
         Some(Slabs { arena, utilization, had_cache, of_one_thread: PhantomData })
@@ -139,6 +133,8 @@ impl Slabs {
     }
 
     /// Whether `value` lies in a slab that is worth emptying. No for memory that is not jemalloc's.
+    ///
+    /// jemalloc does not say which slab takes the next allocation. So each pass moves the values of that slab in vain.
     pub fn is_sparse<T: ?Sized>(&self, value: &T) -> bool {
         if size_of_val(value) == 0 {
             return false;
@@ -151,12 +147,7 @@ impl Slabs {
                 .ask::<c_uint>(address)
                 .and_then(|_| self.utilization.ask::<Utilization>(address))
         };
-        found.is_some_and(|slab| {
-            let is_current = address.addr().wrapping_sub(slab.current) < slab.bytes;
-            !is_current
-                && slab.free * SPARSE_ONE_IN > slab.places
-                && slab.class_free * SPARSE_ONE_IN > slab.class_places
-        })
+        found.is_some_and(|slab| slab.free * SPARSE_ONE_IN > slab.places)
     }
 }
 
@@ -194,8 +185,7 @@ mod tests {
             for freed in all.extract_if(.., |_| (number % 2 == 0, number += 1).0) {
                 Jemalloc.dealloc(freed, small);
             }
-            // A slab has 64 of them. One slab takes the next allocations.
-            assert!((3200 - 64..3200).contains(&sparse(&all)), "{}", sparse(&all));
+            assert_eq!(sparse(&all), 3200);
             all.into_iter().for_each(|memory| Jemalloc.dealloc(memory, small));
 
             let memory = Jemalloc.alloc_zeroed(large);
