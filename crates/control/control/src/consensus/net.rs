@@ -185,7 +185,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        let reply: AppendReply =
+        let reply: AppendReply<TypeConfig> =
             self.call(RPCTypes::AppendEntries, "append", &rpc, &option).await?;
         reply.into_result(&rpc).ok_or_else(|| {
             RPCError::Network(NetworkError::from_string("a conflict at the start of the log"))

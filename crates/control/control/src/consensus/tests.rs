@@ -55,11 +55,11 @@ fn released_commands_keep_their_positions() {
 fn votes_and_replies_keep_their_bytes() {
     let vote = Vote::new(7, 2);
     let request = postcard::to_vec(&VoteRequest::<TypeConfig>::new(vote, None));
-    assert_eq!(request.expect("bytes"), [7, 2, 0, 0, 0]);
+    assert_eq!(request.expect("bytes"), [7, 1, 2, 0, 0, 0]);
     for (reply, bytes) in [
-        (AppendReply::Success, &[0][..]),
+        (AppendReply::<TypeConfig>::Success, &[0][..]),
         (AppendReply::Conflict, &[2]),
-        (AppendReply::HigherVote(vote), &[3, 7, 2, 0]),
+        (AppendReply::HigherVote(vote), &[3, 7, 1, 2, 0]),
     ] {
         assert_eq!(postcard::to_vec(&reply).expect("bytes"), bytes, "{reply:?}");
     }
