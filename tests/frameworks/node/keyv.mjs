@@ -5,7 +5,8 @@ import KeyvRedis from '@keyv/redis';
 import Keyv from 'keyv';
 import { hundred, note, serve, url } from './application.mjs';
 
-const cache = new Keyv(new KeyvRedis(url));
+// Without a namespace, `clear` removes the strings of the other applications too.
+const cache = new Keyv(new KeyvRedis(url), { namespace: 'keyv' });
 cache.on('error', console.error);
 
 /** @param {number} number */
