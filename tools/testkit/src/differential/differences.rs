@@ -122,8 +122,8 @@ pub(super) const KNOWN: &[Known] = &[
     Known {
         command: "CONFIG SET",
         release: None,
-        redis: "allkeys-random, noeviction",
-        pollux: "allkeys-random, allkeys-lrm, noeviction, volatile-lrfu, allkeys-lrfu",
+        redis: "must be one of the following: volatile-lru,",
+        pollux: "allkeys-lrm, noeviction, volatile-lrfu, allkeys-lrfu",
         reason: "the error also lists the eviction policies of Redis 8, and those of Pollux",
         leaves_other_data: false,
     },
