@@ -200,6 +200,10 @@ fn unequal_definitions(instance: &Value) -> io::Result<Vec<String>> {
     let mut digests = BTreeMap::<String, Vec<&str>>::new();
     for node in nodes.filter(|node| node["readable"].is_string()) {
         let mut client = Client::connect(text(&node["readable"]))?;
+        // A rollback ends on the last release, which has no such digest.
+        if client.info_field::<String>("pollux", "pollux_version")? == "0.5.0" {
+            continue;
+        }
         let digest = client.info_field("pollux", "pollux_definitions_digest")?;
         digests.entry(digest).or_default().push(text(&node["id"]));
     }
