@@ -48,8 +48,8 @@ pub(crate) struct Options {
     /// An older pollux, which gets a column of its own
     #[arg(long, value_name = "PROGRAM")]
     before: Option<PathBuf>,
-    /// Write the tables of docs/reference/performance.md
-    #[arg(long, conflicts_with_all = ["words", "before", "rounds"])]
+    /// Write the tables of the measured topics into docs/reference/performance.md
+    #[arg(long, conflicts_with_all = ["before", "rounds"])]
     write: bool,
     #[command(flatten)]
     bin: Binary,
@@ -63,6 +63,11 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     };
     let chosen = choose(&options.words, size);
     ensure!(!chosen.is_empty(), "no case has such a name\n{}", topics::help());
+    ensure!(
+        !options.write || options.words.iter().all(|word| is_topic(word)),
+        "--write takes only whole topics\n{}",
+        topics::help()
+    );
     let before = options.before.as_ref().map(std::path::absolute).transpose()?;
     let lab = Lab::new(root, options.bin.path(root)?, before, size);
     // Some cases open many connections. The servers inherit this limit.
@@ -77,16 +82,19 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
         sections.push(section);
     }
     if options.write {
-        report::write_page(root, &lab, &sections)?;
+        report::write_page(root, &lab, &topics::ALL, &sections)?;
     }
     report::verdict(&sections)
+}
+
+fn is_topic(word: &str) -> bool {
+    topics::ALL.iter().any(|topic| topic.name.eq_ignore_ascii_case(word))
 }
 
 /// The cases that the words of the command line select.
 fn choose(words: &[String], size: Size) -> Vec<(&'static Topic, Vec<Case>)> {
     let words = words.iter().map(|word| word.to_lowercase());
-    let (names, filters): (Vec<_>, Vec<_>) =
-        words.partition(|word| topics::ALL.iter().any(|topic| topic.name == word));
+    let (names, filters): (Vec<_>, Vec<_>) = words.partition(|word| is_topic(word));
     let is_wanted = |case: &Case| {
         filters.is_empty() || filters.iter().any(|word| case.name.to_lowercase().contains(word))
     };

@@ -228,24 +228,33 @@ pub(super) fn verdict(sections: &[Section]) -> Result<()> {
     Ok(())
 }
 
-/// Replaces the generated part of the page. A missed bound does not prevent that, but a failed case does.
-pub(super) fn write_page(root: &Path, lab: &Lab, sections: &[Section]) -> Result<()> {
+/// Replaces the measured sections of the page. A missed bound does not prevent that, but a failed case does.
+pub(super) fn write_page(
+    root: &Path,
+    lab: &Lab,
+    all: &[Topic],
+    sections: &[Section],
+) -> Result<()> {
     if sections.iter().any(|section| section.errors().next().is_some()) {
         eprintln!("{PAGE} is not written, because a case has failed");
         return Ok(());
     }
-    let mut generated = format!("\n{}", circumstances(lab)?);
-    for section in sections {
-        generated += &format!("\n{}", section.text(true));
-    }
     let old = fs::read_to_string(root.join(PAGE)).context(PAGE)?;
-    fs::write(root.join(PAGE), with_generated(&old, &generated)?).context(PAGE)
+    fs::write(root.join(PAGE), with_sections(&old, &circumstances(lab)?, all, sections)?)
+        .context(PAGE)
 }
 
-fn with_generated(page: &str, generated: &str) -> Result<String> {
-    let (by_hand, _) =
+/// The page with the topics in the order of `all`. A topic that was not measured keeps its text.
+fn with_sections(page: &str, head: &str, all: &[Topic], sections: &[Section]) -> Result<String> {
+    let (by_hand, old) =
         page.split_once(MARK).with_context(|| format!("{PAGE} has lost the line {MARK}"))?;
-    Ok(format!("{by_hand}{MARK}{generated}"))
+    let text_of = |topic: &Topic| {
+        let measured = sections.iter().find(|section| section.topic.name == topic.name);
+        let kept = || old.split("\n## ").find(|text| text.lines().next() == Some(topic.title));
+        let text = measured.map(|it| it.text(true)).or_else(|| Some(format!("## {}", kept()?)));
+        text.map(|text| format!("\n{text}"))
+    };
+    Ok(format!("{by_hand}{MARK}\n{head}{}", String::from_iter(all.iter().filter_map(text_of))))
 }
 
 /// Describes the run for the page: the command, the machine and the versions of the programs.
@@ -260,7 +269,7 @@ fn circumstances(lab: &Lab) -> Result<String> {
         versions.push(Vec::from_iter(printed.split_whitespace().take(2)).join(" "));
     }
     Ok(format!(
-        "## The measured run\n\nAll following tables come from one run of `cargo xtask measure{} --write`.\nThe programs: {}.\n\
+        "## The measured runs\n\nEach following section comes from one run of `cargo xtask measure TOPIC{} --write`.\nThe programs: {}.\n\
          Servers and clients share {} cores of this processor: {}.\n\
          A figure is the median of its rounds. A ratio compares the last column with the best other column,\n\
          within each round.\n",
@@ -319,8 +328,17 @@ mod tests {
     }
 
     #[test]
-    fn the_page_has_a_place_for_its_tables() {
-        let page = fs::read_to_string(tidy::root().join(PAGE)).unwrap();
-        assert!(with_generated(&page, "new\n").unwrap().ends_with(&format!("{MARK}new\n")));
+    fn a_measured_topic_replaces_only_its_own_section() {
+        let all = [
+            Topic { name: "s", title: "S", ..TOPIC },
+            TOPIC,
+            Topic { name: "u", title: "U", ..TOPIC },
+        ];
+        let measured = [section(Size::Normal, |case| case)];
+        let page =
+            |head: &str, own: &str| format!("{MARK}\n{head}\n## S\n\ns\n\n{own}\n## U\n\nu\n");
+        let new = with_sections(&page("old\n", "## T\n\nt\n"), "new\n", &all, &measured).unwrap();
+        assert_eq!(new, page("new\n", &measured[0].text(true)));
+        assert!(fs::read_to_string(tidy::root().join(PAGE)).unwrap().contains(MARK));
     }
 }

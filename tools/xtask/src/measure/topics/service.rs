@@ -4,6 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::Result;
+use testkit::ports::free_row;
 
 use crate::measure::case::Limit::{AtMost, TimesBest};
 use crate::measure::case::{Case, Figures, Size, Topic};
@@ -68,16 +69,33 @@ fn service(size: Size) -> Vec<Case> {
             .goal(CPU, TimesBest(1.25)),
         Case::load("SET, 16 shards, no proxy", &clusters, direct, &[CPU]).goal(CPU, TimesBest(0.9)),
         Case::procedure("idle, 16 shards", &clusters, idle).goal(IDLE, AtMost(6.0)),
+        Case::procedure("idle, 80 instances", &[STANDARD], idle_instances).goal(IDLE, AtMost(10.0)),
     ]
 }
 
 fn idle(lab: &Lab, setup: Setup) -> Result<Figures> {
-    let (deployment, mut figures) =
-        (Deployment::start_undisturbed(lab, setup)?, Figures::default());
-    let time = Duration::from_millis(lab.size.pick(20, 2000, 2000));
+    Ok(idle_figures(lab, &Deployment::start_undisturbed(lab, setup)?))
+}
+
+fn idle_instances(lab: &Lab, setup: Setup) -> Result<Figures> {
+    let deployment = Deployment::start_undisturbed(lab, setup)?;
+    let more = lab.size.pick(1, 79, 79);
+    // An instance takes the ports after its own for its nodes.
+    let first = free_row(4 * more, 1);
+    for number in 0..more {
+        let port = first + 4 * number;
+        deployment.site().run_line(&format!("instance create idle-{number} --port {port}"));
+    }
+    sleep(Duration::from_millis(lab.size.pick(0, 15_000, 60_000)));
+    Ok(idle_figures(lab, &deployment))
+}
+
+fn idle_figures(lab: &Lab, deployment: &Deployment) -> Figures {
+    let (time, mut figures) =
+        (Duration::from_millis(lab.size.pick(20, 2000, 2000)), Figures::default());
     sleep(time);
     (0..3).for_each(|_| figures.add(IDLE, 100.0 * deployment.share_of_core(time)));
-    Ok(figures)
+    figures
 }
 
 /// Cases that count sleeps and system calls. The counts depend on the batch size, so each case keeps that size steady.
