@@ -1,21 +1,34 @@
 //! Keeps the contents of all indexes of a store up to date, in slices.
 //!
 //! ```text
-//!   new definition --> scan of the database --> noted keys, due keys --> current --> vectors into their graphs
+//!   new definitions --> one scan of their database --> each index's backlog --+
+//!   writes ------------------------------------------> noted keys ------------+--> index --> jobs for the graphs
+//!   FT.ALTER ----------------------------------------> unfilled documents ----+
 //! ```
 //!
-//! Invariant: an index that another thread shares does not change. The store notes its keys meanwhile.
+//! Invariants
+//! - An index that another thread shares does not change. The store notes its keys meanwhile.
+//! - Only the indexes in the queue have work, so idle indexes cost a turn nothing.
 
-use std::collections::HashMap;
+mod debt;
+mod entry;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use base::{SlotSet, UnixMs};
 use store::{Db, Store};
 
-use crate::index::Index;
-use crate::record::Record;
+use crate::index::{GraphJob, Index};
 use crate::schema::{Definition, Schema};
 use crate::{IsOver, Result, shown};
+pub use debt::{Debt, estimate_bytes};
+use entry::Entry;
+
+/// The most threads that build one graph.
+pub const BUILDERS_MAX: usize = 4;
+/// A scan makes this many steps at once.
+const SCAN_STEPS: usize = 64;
 
 /// The data from which indexes are made.
 #[derive(Debug)]
@@ -55,37 +68,46 @@ impl<'d> Resolved<'d> {
     }
 }
 
+/// An index by its definition.
+#[derive(Debug)]
+pub struct Opened {
+    /// Stays the same when fields are added.
+    pub id: u64,
+    /// Of the definition.
+    pub serial: u64,
+    pub schema: Arc<Schema>,
+}
+
 /// How far an index is.
 #[derive(Debug)]
 pub struct Status {
     pub index: Arc<Index>,
-    /// The index may answer queries.
+    /// The index may answer queries of the fields that are [filled](Index::filled_fields).
     pub is_current: bool,
     /// Another thread shares the index, so the index cannot catch up.
     pub is_frozen: bool,
-    /// During the first scan: the keys that were read, and all keys.
-    pub scan: Option<(usize, usize)>,
+    /// During the first build, and after FT.ALTER: the keys that were read, and those that are left.
+    pub build: Option<(usize, usize)>,
 }
 
 #[derive(Debug, Default)]
 pub struct Indexes {
     /// See [`Store::indexes_version`].
     version: u64,
-    entries: Vec<Entry>,
-    /// The entry that gets the next slice.
-    next: usize,
+    /// By the id of the watch.
+    entries: BTreeMap<u64, Entry>,
+    /// The entries with work, in the order of their turns.
+    queue: VecDeque<u64>,
+    /// The indexes that a database got at one moment share a scan. The key is the id of the first such index.
+    scans: BTreeMap<u64, Scan>,
+    jobs: Vec<GraphJob>,
+    reads: u64,
 }
 
-#[derive(Debug)]
-struct Entry {
-    serial: u64,
-    db: u16,
-    name: Box<[u8]>,
-    index: Arc<Index>,
-    /// During the first scan: its cursor, and the keys so far.
-    scan: Option<(u64, usize)>,
-    /// The noted keys that the previous slice has left.
-    left: usize,
+#[derive(Clone, Copy, Debug, Default)]
+struct Scan {
+    cursor: u64,
+    keys: usize,
 }
 
 impl Indexes {
@@ -94,37 +116,48 @@ impl Indexes {
         self.version | store.indexes_version() == 0
     }
 
-    /// Whether [`Indexes::work`] would do something.
-    pub fn has_work(&self, store: &Store) -> bool {
-        self.version != store.indexes_version()
-            || self.entries.iter().any(|entry| entry.has_work(store))
+    /// Follows the store's definitions and notes. Returns whether [`Indexes::work`] would do something.
+    pub fn has_work(&mut self, store: &mut Store) -> bool {
+        self.follow(store);
+        self.queue.iter().any(|id| !self.entries[id].is_frozen())
     }
 
-    /// One slice for one index.
+    /// One slice, in which the indexes with work take turns.
     pub fn work(&mut self, shard: &mut Shard<'_>, is_over: IsOver<'_>) {
-        self.follow_definitions(shard.store);
-        let mut order = (0..self.entries.len()).map(|step| (self.next + step) % self.entries.len());
-        let Some(at) = order.find(|at| self.entries[*at].has_work(shard.store)) else { return };
-        self.next = at + 1;
-        let entry = &mut self.entries[at];
-        if entry.catch_up(shard, false, is_over)
-            && let Some(index) = Arc::get_mut(&mut entry.index)
-        {
-            while index.link_next() && !is_over() {}
+        self.follow(shard.store);
+        for _ in 0..self.queue.len() {
+            let Some(id) = self.queue.pop_front() else { break };
+            self.catch_up(id, shard, false, is_over);
+            let entry = self.entries.get_mut(&id).expect("the queue has only entries");
+            entry.is_queued = entry.has_work(shard.store);
+            self.queue.extend(entry.is_queued.then_some(id));
+            if is_over() {
+                break;
+            }
         }
+    }
+
+    /// The caller must run each job to its end.
+    pub fn take_graph_jobs(&mut self) -> Vec<GraphJob> {
+        std::mem::take(&mut self.jobs)
+    }
+
+    /// Counts the keys that were read, so that the caller can measure the time of one read.
+    pub fn reads(&self) -> u64 {
+        self.reads
     }
 
     /// The number of indexes, their documents, and the documents that have failed.
     pub fn totals(&self) -> [u64; 3] {
-        let sum = |of: fn(&Index) -> u64| self.entries.iter().map(|entry| of(&entry.index)).sum();
+        let sum = |of: fn(&Index) -> u64| self.entries.values().map(|entry| of(&entry.index)).sum();
         [self.entries.len() as u64, sum(Index::len), sum(Index::failure_count)]
     }
 
-    /// The number of indexes that have not finished their first scan.
+    /// The number of indexes that are being built.
     pub fn building(&self, store: &Store) -> usize {
-        let scanning = self.entries.iter().filter(|entry| entry.scan.is_some()).count();
+        let building = self.entries.values().filter(|entry| entry.is_building()).count();
         // The newest definition may have no entry yet.
-        scanning.max(usize::from(self.version != store.indexes_version()))
+        building.max(usize::from(self.version != store.indexes_version()))
     }
 
     /// One slice for the index that a client waits for. Such slices outrun any writes.
@@ -134,62 +167,125 @@ impl Indexes {
         (db, name): (u16, &[u8]),
         is_over: IsOver<'_>,
     ) -> Result<Status> {
-        let entry = self.entry(shard.store, db, name)?;
-        let is_current = entry.catch_up(shard, true, is_over);
-        let (is_frozen, scan) =
-            (entry.is_frozen(), entry.scan.map(|(_, read)| (read, shard.store.db(db).len())));
-        Ok(Status { index: Arc::clone(&entry.index), is_current, is_frozen, scan })
-    }
-
-    /// The serial and the schema of an index.
-    pub fn schema(
-        &mut self,
-        store: &mut Store,
-        db: u16,
-        name: &[u8],
-    ) -> Result<(u64, Arc<Schema>)> {
-        self.entry(store, db, name).map(|entry| (entry.serial, Arc::clone(&entry.index.schema)))
-    }
-
-    fn entry(&mut self, store: &mut Store, db: u16, name: &[u8]) -> Result<&mut Entry> {
-        self.follow_definitions(store);
-        let Resolved { definition, .. } = resolve(store.db(db), name)?;
-        let entry = self.entries.iter_mut().find(|entry| entry.serial == definition.serial);
-        entry.ok_or_else(|| {
-            schema_of(&definition.bytes).expect_err("each valid definition has an entry")
+        let id = self.open(shard.store, db, name)?.id;
+        self.catch_up(id, shard, true, is_over);
+        let entry = &self.entries[&id];
+        let unread =
+            entry.unread() + entry.scan.map_or(0, |scan| self.unscanned(scan, shard.store.db(db)));
+        Ok(Status {
+            index: Arc::clone(&entry.index),
+            is_current: entry.is_current(shard),
+            // The clone above counts too.
+            is_frozen: Arc::strong_count(&entry.index) > 2,
+            build: entry.is_building().then_some((entry.built, unread.max(1))),
         })
     }
 
+    pub fn open(&mut self, store: &mut Store, db: u16, name: &[u8]) -> Result<Opened> {
+        self.follow(store);
+        let Resolved { definition, .. } = resolve(store.db(db), name)?;
+        let (id, serial) = (definition.watch.id(), definition.serial);
+        match self.entries.get(&id) {
+            Some(entry) => Ok(Opened { id, serial, schema: Arc::clone(&entry.schema) }),
+            None => {
+                Err(schema_of(&definition.bytes).expect_err("each valid definition has an entry"))
+            }
+        }
+    }
+
+    fn unscanned(&self, scan: u64, db: &Db) -> usize {
+        db.len().saturating_sub(self.scans[&scan].keys)
+    }
+
+    fn catch_up(&mut self, id: u64, shard: &mut Shard<'_>, is_awaited: bool, is_over: IsOver<'_>) {
+        let before = self.reads;
+        loop {
+            if let Entry { scan: Some(scan), db, .. } = self.entries[&id] {
+                self.scan(scan, shard.store.db(db));
+            }
+            let entry = self.entries.get_mut(&id).expect("the caller has found the entry");
+            self.reads += entry.catch_up(shard, is_awaited, is_over);
+            if entry.scan.is_none() || is_over() {
+                break;
+            }
+        }
+        if self.reads > before {
+            self.jobs.extend(self.entries[&id].index.graph_jobs(BUILDERS_MAX));
+        }
+    }
+
+    /// Puts some keys into the backlogs of all indexes that share the scan.
+    fn scan(&mut self, number: u64, db: &Db) {
+        let Indexes { entries, scans, .. } = self;
+        let scan = scans.get_mut(&number).expect("a scan ends for all its entries");
+        for _ in 0..SCAN_STEPS {
+            scan.cursor = db.scan(scan.cursor, |found| {
+                scan.keys += 1;
+                for id in db.watches_of(found.key()) {
+                    if let Some(entry) = entries.get_mut(&id).filter(|it| it.scan == Some(number)) {
+                        entry.backlog.push(found.key().into());
+                    }
+                }
+            });
+            if scan.cursor == 0 {
+                break;
+            }
+        }
+        if scan.cursor == 0 {
+            scans.remove(&number);
+            entries.values_mut().for_each(|entry| _ = entry.scan.take_if(|own| *own == number));
+        }
+    }
+
+    #[inline]
+    fn follow(&mut self, store: &mut Store) {
+        if std::mem::replace(&mut self.version, store.indexes_version()) != self.version {
+            self.follow_definitions(store);
+        }
+        while let Some(id) = store.take_woken() {
+            if let Some(entry) = self.entries.get_mut(&id).filter(|entry| !entry.is_queued) {
+                entry.is_queued = true;
+                self.queue.push_back(id);
+            }
+        }
+    }
+
     fn follow_definitions(&mut self, store: &mut Store) {
-        if std::mem::replace(&mut self.version, store.indexes_version()) == store.indexes_version()
-        {
-            return;
-        }
-        let mut old: HashMap<u64, Entry> =
-            self.entries.drain(..).map(|entry| (entry.serial, entry)).collect();
+        let (mut old, mut new) = (std::mem::take(&mut self.entries), Vec::new());
         for (db, name, definition) in store.indexes() {
-            let new = || {
-                let index = Arc::new(Index::new(Arc::new(schema_of(&definition.bytes).ok()?)));
-                Some(Entry {
-                    serial: definition.serial,
-                    db,
-                    name: name.into(),
-                    index,
-                    scan: Some((0, 0)),
-                    left: 0,
-                })
-            };
-            // SWAPDB takes an index along.
-            self.entries.extend(
-                old.remove(&definition.serial).map(|entry| Entry { db, ..entry }).or_else(new),
-            );
+            let (id, serial) = (definition.watch.id(), definition.serial);
+            let is_same = old.get(&id).is_some_and(|entry| entry.serial == serial);
+            let schema = (!is_same).then(|| schema_of(&definition.bytes).ok()).flatten();
+            let extends =
+                |entry: &Entry| schema.as_ref().is_some_and(|it| it.extends(&entry.schema));
+            if is_same || old.get(&id).is_some_and(extends) {
+                let entry = old.remove(&id).expect("the entry was found");
+                let schema = schema.map_or_else(|| Arc::clone(&entry.schema), Arc::new);
+                // SWAPDB takes an index along.
+                self.entries.insert(id, Entry { db, serial, schema, ..entry });
+            } else if schema.is_some() || id != 0 {
+                new.push((db, Box::<[u8]>::from(name), serial, schema));
+            }
         }
-        for entry in &self.entries {
-            store.watch(entry.db, &entry.name, entry.index.schema.prefixes.clone());
+        let mut scans = BTreeMap::new();
+        for (db, name, serial, schema) in new {
+            // A definition that this version cannot read watches no key.
+            let prefixes = schema.as_ref().map_or(&[][..], |schema| &schema.prefixes);
+            if let Some((id, schema)) = store.watch(db, &name, prefixes).zip(schema) {
+                let scan = *scans.entry(db).or_insert(id);
+                self.scans.entry(scan).or_default();
+                self.entries.insert(id, Entry::new((db, name), serial, schema, scan));
+            }
+        }
+        self.scans.retain(|scan, _| self.entries.values().any(|entry| entry.scan == Some(*scan)));
+        self.queue.clear();
+        for (id, entry) in &mut self.entries {
+            entry.is_queued = entry.has_work(store);
+            self.queue.extend(entry.is_queued.then_some(*id));
         }
         for entry in old.into_values() {
-            let (others, vectors) = entry.index.memory_bytes();
-            store.graveyard().bury(entry, 0, others + vectors);
+            let bytes = entry.index.memory().total();
+            store.graveyard().bury(entry, 0, bytes);
         }
     }
 }
@@ -199,66 +295,5 @@ fn schema_of(definition: &[u8]) -> Result<Schema> {
     match Definition::decode(definition) {
         Definition::Index(words) => Schema::parse(&words),
         Definition::Alias(_) => Schema::parse(&[]),
-    }
-}
-
-impl Entry {
-    fn is_frozen(&self) -> bool {
-        Arc::strong_count(&self.index) > 1
-    }
-
-    fn noted(&self, store: &Store) -> usize {
-        store.db(self.db).indexes().get(&self.name).map_or(0, store::indexes::Definition::noted)
-    }
-
-    fn has_work(&self, store: &Store) -> bool {
-        !self.is_frozen()
-            && (self.scan.is_some() || self.index.unlinked() > 0 || self.noted(store) > 0)
-    }
-
-    /// Returns whether the index is current. `is_awaited`: the slice also reads as many keys as were noted since the previous slice.
-    fn catch_up(&mut self, shard: &mut Shard<'_>, is_awaited: bool, is_over: IsOver<'_>) -> bool {
-        let (mut noted, now) = (self.noted(shard.store), shard.now);
-        let serves_same = self.index.served == shard.served;
-        let Some(index) = Arc::get_mut(&mut self.index) else {
-            return serves_same
-                && self.scan.is_none()
-                && noted == 0
-                && self.index.due_key(now).is_none();
-        };
-        if !serves_same {
-            index.serve(shard.served.clone());
-        }
-        let hidden = shard.hidden;
-        let read = |index: &mut Index, store: &Store, key: &[u8], entry: Option<&store::Entry>| {
-            let record = entry
-                .filter(|_| !key.starts_with(hidden))
-                .and_then(|it| Record::of(it, &index.schema, now));
-            index.update(key, store.grouping().slot_of(key), record);
-        };
-        let is_current = loop {
-            let is_behind = is_awaited && self.left > 0 && noted > self.left;
-            if let Some(key) = shard.store.take_changed(self.db, &self.name) {
-                read(index, shard.store, &key, shard.store.db(self.db).get(&key));
-                noted -= 1;
-            } else if let Some(key) = index.due_key(now) {
-                read(index, shard.store, &key, shard.store.db(self.db).get(&key));
-            } else if let Some((cursor, mut count)) = self.scan {
-                let next = shard.store.db(self.db).scan(cursor, |entry| {
-                    count += 1;
-                    if index.schema.covers(entry.key()) {
-                        read(index, shard.store, entry.key(), Some(entry));
-                    }
-                });
-                self.scan = (next != 0).then_some((next, count));
-            } else {
-                break true;
-            }
-            if !is_behind && is_over() {
-                break noted == 0 && self.scan.is_none() && index.due_key(now).is_none();
-            }
-        };
-        self.left = noted;
-        is_current
     }
 }

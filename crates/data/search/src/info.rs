@@ -13,15 +13,13 @@ const MIB: f64 = (1 << 20) as f64;
 
 impl Part {
     pub fn of_info(resolved: &Resolved<'_>, status: &Status) -> Part {
-        let (index, (read, all)) = (&status.index, status.scan.unwrap_or_default());
-        let (others, vectors) = index.memory_bytes();
+        let (index, (read, unread)) = (&status.index, status.build.unwrap_or_default());
+        let memory = index.memory();
+        let (others, vectors) = (memory.total() - memory.vectors, memory.vectors);
         let figures = [
             ("failures", index.failure_count() as f64),
             ("read", read as f64),
-            (
-                "unread",
-                if status.scan.is_some() { all.saturating_sub(read).max(1) as f64 } else { 0.0 },
-            ),
+            ("unread", unread as f64),
             ("unlinked", index.unlinked() as f64),
             ("bytes", others as f64),
             ("vector bytes", vectors as f64),

@@ -33,8 +33,10 @@ use wire::resp::reply::ErrorReply;
 
 pub use aggregate::Rows;
 pub use cursors::Cursors;
-pub use index::{Counts, Halt, Index, Key, Selection};
-pub use indexes::{Indexes, Resolved, Shard, Status, resolve};
+pub use index::{Counts, GraphJob, Halt, Index, Key, Selection};
+pub use indexes::{
+    BUILDERS_MAX, Debt, Indexes, Opened, Resolved, Shard, Status, estimate_bytes, resolve,
+};
 pub use part::Part;
 pub use reader::{Progress, Reader};
 pub use reply::finish;

@@ -9,7 +9,7 @@ use store::hash::Visible;
 use store::{Entry, Typed};
 use wire::listpack::Element;
 
-use crate::index::vectors;
+use crate::index::space;
 use crate::schema::{Field, FieldKind, Schema};
 use crate::shown;
 use crate::value::{Fields, Value};
@@ -28,7 +28,7 @@ pub(crate) enum Content<'r> {
     Numbers(Vec<f64>),
     /// Latitude, longitude, latitude, ...
     Points(Vec<f64>),
-    Vector(Box<[f32]>),
+    Vectors(Vec<Box<[f32]>>),
 }
 
 impl<'r> Record<'r> {
@@ -112,7 +112,7 @@ fn of_text(kind: FieldKind, text: Cow<'_, [u8]>) -> Result<Content<'_>, String> 
             Content::Numbers(vec![number?])
         }
         FieldKind::Geo => Content::Points(point_of(&text)?.to_vec()),
-        FieldKind::Vector(spec) => Content::Vector(vectors::of_bytes(&spec, &text)?),
+        FieldKind::Vector(spec) => Content::Vectors(vec![space::of_bytes(&spec, &text)?]),
     })
 }
 
@@ -151,7 +151,19 @@ fn of_json<'r>(kind: FieldKind, matches: &[Json<'_>]) -> Result<Content<'r>, Str
             Content::Points(points.collect::<Result<Vec<_>, _>>()?.concat())
         }
         FieldKind::Vector(spec) => {
-            Content::Vector(vectors::of_numbers(&spec, numbers()?.iter().map(|it| *it as f32))?)
+            let vector =
+                |numbers: &[f64]| space::of_numbers(&spec, numbers.iter().map(|it| *it as f32));
+            // Each array is a vector. Single numbers form one vector together.
+            let length = |value: &Json<'_>| match value {
+                Json::Array(array) => array.iter().count(),
+                _ => 0,
+            };
+            let numbers = numbers()?;
+            let arrays = Vec::from_iter(matches.iter().map(length).filter(|length| *length > 0));
+            let are_vectors = arrays.len() * spec.dimensions == numbers.len()
+                && arrays.iter().all(|length| *length == spec.dimensions);
+            let vectors = numbers.chunks(if are_vectors { spec.dimensions } else { numbers.len() });
+            Content::Vectors(vectors.map(vector).collect::<Result<_, _>>()?)
         }
     })
 }

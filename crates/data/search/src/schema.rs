@@ -61,7 +61,7 @@ impl<'d> Definition<'d> {
     }
 }
 
-#[derive(PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct Schema {
     pub is_json: bool,
     /// At least one, which may be empty.
@@ -75,7 +75,7 @@ pub struct Schema {
     pub(crate) fields: Vec<Field>,
 }
 
-#[derive(PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Field {
     /// The field of a hash, or a JSON path.
     pub(crate) identifier: Vec<u8>,
@@ -218,6 +218,16 @@ impl Schema {
             return words.unknown();
         }
         Ok(())
+    }
+
+    /// Whether this schema is `older` with further fields, as FT.ALTER makes it.
+    pub(crate) fn extends(&self, older: &Schema) -> bool {
+        let without_fields = |schema: &Schema| Schema { fields: Vec::new(), ..schema.clone() };
+        self.fields.starts_with(&older.fields) && without_fields(self) == without_fields(older)
+    }
+
+    pub fn field_count(&self) -> usize {
+        self.fields.len()
     }
 
     pub(crate) fn position(&self, name: &[u8]) -> Option<usize> {

@@ -21,7 +21,7 @@ use crate::defrag::{Cursor, Mover, Tables, Unfinished};
 use crate::dict::Entry;
 use crate::environment::Environment;
 use crate::expire::{Expiring, ExpiryIndex};
-use crate::indexes::Indexes;
+use crate::indexes::{Indexes, Prefixes};
 use crate::load::{Batch, Seat};
 use crate::slots::{Id, Place, Slots};
 use crate::snapshot::StrandId;
@@ -42,6 +42,8 @@ pub struct Db {
     volatile: ExpiryIndex,
     volatile_hashes: ExpiryIndex,
     pub(crate) indexes: Indexes,
+    /// Those that the indexes watch.
+    pub(crate) prefixes: Prefixes,
     /// Number of this database when the running snapshot began.
     pub(crate) image: u16,
 }
@@ -534,7 +536,8 @@ impl Db {
     /// Removes everything and returns how many keys there were.
     pub(crate) fn flush(&mut self, env: &mut Environment) -> usize {
         let keys = self.len();
-        let noted = self.indexes.values().map(|index| index.noted()).sum();
+        let noted = self.indexes.values().map(|index| index.watch.noted()).sum();
+        self.prefixes = Prefixes::default();
         env.graveyard.discard(std::mem::take(&mut self.indexes), noted);
         let slots = self.slots.take();
         let volatile =

@@ -5,17 +5,20 @@
 //! Invariants
 //! - No two definitions of a process have the same serial, so a store that replaces another store never looks unchanged.
 //! - After [`Store::watch`], each change of a key with one of the prefixes is noted until the key is taken.
+//!   A watch outlives the replacement of its definition, and ends with a removal.
 //! - A key is noted before the key changes, so each [`View`] can keep the old value.
 
+mod prefixes;
 mod query_memory;
 mod view;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use wire::effect::{Aspect, Effect, Scope};
 
-use crate::Store;
+use crate::{Db, Graveyard, Store};
+pub(crate) use prefixes::Prefixes;
 pub(crate) use query_memory::Queries;
 pub use query_memory::QueryMemory;
 pub use view::{Lost, View};
@@ -30,19 +33,48 @@ pub struct Definition {
     /// As in [`Effect::IndexSet`].
     pub bytes: Box<[u8]>,
     pub serial: u64,
-    prefixes: Vec<Vec<u8>>,
-    changed: BTreeSet<Box<[u8]>>,
+    pub watch: Watch,
+}
+
+/// The changes that the contents of an index have yet to follow.
+#[derive(Debug, Default)]
+pub struct Watch {
+    /// Unique in the process. 0: no key is watched.
+    id: u64,
+    /// Each noted key, with whether the key was absent before its first change.
+    changed: BTreeMap<Box<[u8]>, bool>,
+    added: usize,
     views: view::Views,
 }
 
-impl Definition {
+impl Watch {
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
     /// The number of noted keys.
     pub fn noted(&self) -> usize {
         self.changed.len()
     }
 
-    fn covers(&self, key: &[u8]) -> bool {
-        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    /// The number of noted keys that are new.
+    pub fn added(&self) -> usize {
+        self.added
+    }
+}
+
+impl Db {
+    /// The ids of the watches that have a prefix of the key.
+    pub fn watches_of<'k>(&'k self, key: &'k [u8]) -> impl Iterator<Item = u64> {
+        self.prefixes.matching(key).map(|watcher| watcher.id)
+    }
+
+    fn end_watch(&mut self, watch: Watch, graveyard: &Graveyard) {
+        if watch.id != 0 {
+            self.prefixes.remove(watch.id);
+            let effort = watch.noted();
+            graveyard.discard(watch, effort);
+        }
     }
 }
 
@@ -65,11 +97,21 @@ impl Store {
         })
     }
 
-    /// Notes the changes of keys with these prefixes from now on. Like the access clocks, such notes are no part of the data.
-    pub fn watch(&mut self, db: u16, name: &[u8], prefixes: Vec<Vec<u8>>) {
-        if let Some(definition) = self.dbs[usize::from(db)].indexes.get_mut(name) {
-            definition.prefixes = prefixes;
-        }
+    /// Notes the changes of keys with these prefixes from now on, in place of an earlier watch. Returns the id of the watch.
+    /// Like the access clocks, such notes are no part of the data.
+    pub fn watch(&mut self, db: u16, name: &[u8], prefixes: &[Vec<u8>]) -> Option<u64> {
+        let (db, id) = (&mut self.dbs[usize::from(db)], SERIALS.fetch_add(1, Ordering::Relaxed));
+        let watch = &mut db.indexes.get_mut(name)?.watch;
+        let old = std::mem::replace(watch, Watch { id, ..Watch::default() });
+        db.prefixes.insert(prefixes, id, name);
+        db.end_watch(old, &self.env.graveyard);
+        Some(id)
+    }
+
+    /// Removes the id of a watch that had no noted key, and has one now.
+    #[inline]
+    pub fn take_woken(&mut self) -> Option<u64> {
+        self.woken.pop()
     }
 
     /// The present hashes and documents with the prefixes of an index. A value above `value_bytes_max` is lost when it changes.
@@ -80,7 +122,14 @@ impl Store {
         value_bytes_max: usize,
         memory: QueryMemory,
     ) -> Option<View> {
-        Some(self.dbs[usize::from(db)].indexes.get_mut(name)?.views.open(value_bytes_max, memory))
+        Some(
+            self.dbs[usize::from(db)]
+                .indexes
+                .get_mut(name)?
+                .watch
+                .views
+                .open(value_bytes_max, memory),
+        )
     }
 
     /// Begins to measure the memory of a query.
@@ -96,24 +145,26 @@ impl Store {
 
     /// Removes one noted key.
     pub fn take_changed(&mut self, db: u16, name: &[u8]) -> Option<Box<[u8]>> {
-        self.dbs[usize::from(db)].indexes.get_mut(name)?.changed.pop_first()
+        let watch = &mut self.dbs[usize::from(db)].indexes.get_mut(name)?.watch;
+        let (key, is_added) = watch.changed.pop_first()?;
+        watch.added -= usize::from(is_added);
+        Some(key)
     }
 
     /// Sets or removes a definition. Returns whether the name had a definition.
     pub(crate) fn define_index(&mut self, db: u16, name: &[u8], bytes: Option<&[u8]>) -> bool {
-        let indexes = &mut self.dbs[usize::from(db)].indexes;
-        let old = match bytes {
-            None => indexes.remove(name),
+        let db = &mut self.dbs[usize::from(db)];
+        let old = db.indexes.remove(name).map(|old| old.watch);
+        let (had_any, watch) = (old.is_some(), old.unwrap_or_default());
+        match bytes {
+            None => db.end_watch(watch, &self.env.graveyard),
             Some(bytes) => {
                 let (bytes, serial) = (bytes.into(), SERIALS.fetch_add(1, Ordering::Relaxed));
-                let (prefixes, changed, views) = Default::default();
-                indexes.insert(name.into(), Definition { bytes, serial, prefixes, changed, views })
+                db.indexes.insert(name.into(), Definition { bytes, serial, watch });
             }
-        };
+        }
         self.renew_indexes_version();
-        let effort = old.as_ref().map(|old| old.changed.len());
-        self.env.graveyard.discard(old, effort.unwrap_or(0));
-        effort.is_some()
+        had_any
     }
 
     pub(crate) fn renew_indexes_version(&mut self) {
@@ -136,12 +187,23 @@ pub(crate) fn note(store: &mut Store, db: u16, effect: &Effect<'_>) {
 }
 
 pub(crate) fn note_key(store: &mut Store, db: u16, key: &[u8]) {
-    let (db, mut has_views) = (&mut store.dbs[usize::from(db)], false);
-    for index in db.indexes.values_mut().filter(|index| index.covers(key)) {
-        index.changed.insert(key.into());
-        has_views |= index.views.any_is_open();
+    let db = &mut store.dbs[usize::from(db)];
+    if db.prefixes.matching(key).next().is_none() {
+        return;
     }
-    if has_views && let Some(entry) = db.get(key) {
-        db.indexes.values().filter(|it| it.covers(key)).for_each(|it| it.views.keep(entry));
+    // The entry borrows the whole database.
+    let mut indexes = std::mem::take(&mut db.indexes);
+    let entry = db.get(key);
+    for watcher in db.prefixes.matching(key) {
+        let watch = &mut indexes.get_mut(&watcher.name).expect("a watch ends with its name").watch;
+        store.woken.extend(watch.changed.is_empty().then_some(watch.id));
+        watch.changed.entry(key.into()).or_insert_with(|| {
+            watch.added += usize::from(entry.is_none());
+            entry.is_none()
+        });
+        if let Some(entry) = entry.filter(|_| watch.views.any_is_open()) {
+            watch.views.keep(entry);
+        }
     }
+    db.indexes = indexes;
 }

@@ -39,6 +39,8 @@ pub struct Store {
     pub(crate) libraries: Libraries,
     /// See [`Store::indexes_version`].
     pub(crate) indexes_version: u64,
+    /// See [`Store::take_woken`].
+    pub(crate) woken: Vec<u64>,
     pub(crate) queries: Queries,
     /// Each database has a copy.
     grouping: Grouping,
@@ -66,6 +68,7 @@ impl Store {
             env,
             libraries,
             indexes_version: 0,
+            woken: Vec::new(),
             queries: Queries::default(),
             grouping: Grouping::NONE,
             step_group: 0,

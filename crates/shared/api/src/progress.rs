@@ -117,7 +117,7 @@ pub fn moves_text(scaling: &ScalingStatus) -> String {
     text
 }
 
-/// The state of a node, with the progress of its loading, synchronization or checkpoint.
+/// The state of a node, with the progress of its loading, synchronization, indexes or checkpoint.
 pub fn state_text(node: &NodeStatus) -> String {
     let state = match node.state {
         StateWord::Loading => match node.phase_seconds_left {
@@ -126,6 +126,10 @@ pub fn state_text(node: &NodeStatus) -> String {
         },
         StateWord::Syncing => syncing(node),
         _ => node.state.to_string(),
+    };
+    let state = match node.index_debt {
+        Some(debt) => format!("{state}, indexing {debt}"),
+        None => state,
     };
     match node.checkpoint_percent {
         Some(percent) => format!("{state}, checkpoint {percent} %"),

@@ -243,6 +243,9 @@ pub struct NodeStatus {
     /// How long loading takes, if it goes on like this.
     #[serde(default)]
     pub phase_seconds_left: Option<u64>,
+    /// The work that its search indexes have yet to do, if queries would notice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index_debt: Option<crate::IndexDebt>,
     /// Progress of the checkpoint that it makes, if it makes one.
     #[serde(default)]
     pub checkpoint_percent: Option<u8>,

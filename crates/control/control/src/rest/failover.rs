@@ -312,6 +312,10 @@ fn switchover_target(
     // As if the present master were not there.
     let mut others = shard.clone();
     others.in_sync.remove(&master);
+    let has_indexes = |id: &NodeId| observed.index_debt(shard, *id).is_none();
+    if others.in_sync.iter().any(has_indexes) {
+        others.in_sync.retain(has_indexes);
+    }
     match choose(state, observed, &others, now, Rule::InSync).verdict {
         Verdict::Chosen { node, .. } => Ok(node),
         Verdict::Wait(what) => Err(ApiError::new(

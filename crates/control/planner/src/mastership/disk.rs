@@ -15,7 +15,7 @@
 use api::{Cause, NodeState};
 use base::Tick;
 
-use crate::mastership::successor::successor;
+use crate::mastership::successor::urgent_successor;
 use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
 use crate::observed::Observed;
 use crate::state::{Command, Shard, State};
@@ -39,7 +39,7 @@ pub(crate) fn make_way(
         return None;
     }
     let reason = why_bad(observed.live_master(desired, shard, now)?)?;
-    let target = successor(desired, observed, shard, now, |_| true)?;
+    let target = urgent_successor(desired, observed, shard, now, |_| true)?;
     Some(Command::StartSwitchover {
         shard: shard.id,
         epoch: shard.epoch,

@@ -8,8 +8,20 @@ use crate::observed::Observed;
 use crate::placement::ports;
 use crate::state::{Node, Shard, State};
 
-/// The best replica that could be master now, on a host that is not being drained.
+/// The best replica for a planned change: one that answers queries at once, on a host that is not being drained.
 pub(crate) fn successor(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    now: Tick,
+    fits: impl Fn(&Node) -> bool,
+) -> Option<NodeId> {
+    let fits = |node: &Node| fits(node) && observed.index_debt(shard, node.id).is_none();
+    urgent_successor(desired, observed, shard, now, fits)
+}
+
+/// Like [`successor`], for a master that cannot wait until a replica has built its indexes.
+pub(super) fn urgent_successor(
     desired: &State,
     observed: &Observed,
     shard: &Shard,
@@ -44,6 +56,7 @@ pub(super) fn best_replica(
             !desired.is_draining(&node.host),
             vip::obstacle(desired, observed, node).is_none(),
             ports::obstacle(desired, observed, node).is_none(),
+            observed.index_debt(shard, id).is_none(),
             is_near,
             std::cmp::Reverse(node.priority),
             state.position(),

@@ -19,7 +19,7 @@ use api::{Cause, NodePhase, NodeRole, ProcessId};
 use base::{NodeId, Tick};
 
 use crate::mastership::failover;
-use crate::mastership::successor::successor;
+use crate::mastership::successor::urgent_successor;
 use crate::observed::Observed;
 use crate::state::{Command, Shard, State, Switchover, SwitchoverPhase, Timing};
 
@@ -121,7 +121,7 @@ pub fn leave_host(
     if master.host != host || shard.switchover.is_some() {
         return None;
     }
-    let target = successor(desired, observed, shard, now, |node| node.host != host)?;
+    let target = urgent_successor(desired, observed, shard, now, |node| node.host != host)?;
     Some(Command::StartSwitchover {
         shard: shard.id,
         epoch: shard.epoch,
@@ -151,6 +151,12 @@ fn why_not_caught_up(
     }
     if let Some(why) = observed.why_behind(desired, shard, switchover.target, now) {
         return Some(why);
+    }
+    // A master with a bad disk, or on a host that stops, gives way even if queries must then wait.
+    let is_urgent =
+        switchover.cause == Cause::DiskTrouble || switchover.timeout_ms <= STOP_TIMEOUT_MS;
+    if let Some(debt) = observed.index_debt(shard, switchover.target).filter(|_| !is_urgent) {
+        return Some(format!("it is building its search indexes ({debt})"));
     }
     let state = observed.live_state(desired, switchover.target, now)?;
     let lag_ms = state.link.as_ref().map_or(0, |link| link.lag_ms);

@@ -14,8 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
 use api::{
-    Agent, Capabilities, HostReport, LastExit, NodePhase, NodeReport, NodeRole, NodeState, Place,
-    ProcessId, ProcessState, ProxyReport, ProxyState, ReportNumber, SeedProgress, Vips,
+    Agent, Capabilities, HostReport, IndexDebt, LastExit, NodePhase, NodeReport, NodeRole,
+    NodeState, Place, ProcessId, ProcessState, ProxyReport, ProxyState, ReportNumber, SeedProgress,
+    Vips,
 };
 use base::{ClusterId, Epoch, Incarnation, NodeId, Position, ProxyId, ShardId, Tick, UnixMs};
 use trust::CertificateStatus;
@@ -498,6 +499,13 @@ impl Observed {
     /// may be the one to take over: nobody leaves the in-sync set then.
     pub fn is_led(&self, desired: &State, shard: &Shard, now: Tick) -> bool {
         shard.master().is_some_and(|node| self.live_state(desired, node, now).is_some())
+    }
+
+    /// The debt of a node's search indexes, if queries would notice that this node takes over from the master of `shard`.
+    /// No planned change gives a role or a slot to such a node.
+    pub fn index_debt(&self, shard: &Shard, id: NodeId) -> Option<IndexDebt> {
+        let debt = |id: NodeId| self.nodes.get(&id)?.state.as_ref()?.index_debt;
+        debt(id).filter(|own| own.exceeds(&shard.master().and_then(debt).unwrap_or_default()))
     }
 
     /// Why a replica does not qualify as in sync; `None` when it does.

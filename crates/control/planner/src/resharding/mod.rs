@@ -120,7 +120,10 @@ fn advance(
             }
             let is_led = observed.live_master(desired, from, now).is_some();
             let is_calm = from.switchover.is_none() && to.switchover.is_none();
-            let is_ready = is_led && is_calm && taken.stage == FOLLOWING && seen.is_close();
+            let is_indexed =
+                to.master().is_none_or(|taker| observed.index_debt(from, taker).is_none());
+            let is_ready =
+                is_led && is_calm && taken.stage == FOLLOWING && seen.is_close() && is_indexed;
             let pause_ms = (RETRY_MS * u64::from(seen.vain())).min(RETRY_MS_MAX);
             // Deleting the copy of an older move could release the stamps of this move as well.
             let is_next = is_oldest && !older_has_failed;

@@ -336,7 +336,13 @@ pub(super) fn obstacle(desired: &State, observed: &Observed, one: &Move) -> Opti
         return Some((format!("the disk of {master} is nearly full ({free} free)"), FULL_MS_MAX));
     }
     let Some(error) = taken(desired, observed, one)?.error.clone() else {
-        return copies::shortage(desired, one).map(|why| (why, u64::MAX));
+        let debt = observed.index_debt(desired.shards.get(&one.from)?, master);
+        let debt =
+            debt.filter(|_| taken(desired, observed, one).is_some_and(|it| it.stage == FOLLOWING));
+        let indexing = debt.map(|debt| {
+            format!("the handover waits for the search indexes of {} ({debt})", one.to)
+        });
+        return copies::shortage(desired, one).or(indexing).map(|why| (why, u64::MAX));
     };
     let patience_ms = if error.contains("maxmemory") { FULL_MS_MAX } else { FAILING_MS_MAX };
     Some((error, patience_ms))

@@ -314,6 +314,7 @@ fn node_status(
         epoch: state.map(|state| state.epoch).unwrap_or_default(),
         phase_percent: state.map_or(0, |state| state.phase_percent),
         phase_seconds_left: state.and_then(|state| state.phase_seconds_left),
+        index_debt: state.and_then(|state| state.index_debt).filter(api::IndexDebt::is_noticeable),
         checkpoint_percent: state.and_then(|state| state.checkpoint_percent),
         sync: state.and_then(|state| state.sync.clone()),
         full_syncs: state.map(|state| state.full_syncs.clone()).unwrap_or_default(),

@@ -111,6 +111,14 @@ impl<'a> Survey<'a> {
         loading.or_else(|| behind.map(|node| format!("{node} of {instance} is not in sync")))
     }
 
+    /// Why a replica in sync cannot take over yet.
+    pub(super) fn indexing(self, shard: &Shard) -> Option<String> {
+        shard.nodes.iter().find_map(|node| {
+            let debt = self.observed.index_debt(shard, *node)?;
+            Some(format!("{node} of {} is building its search indexes ({debt})", shard.instance))
+        })
+    }
+
     pub(super) fn is_behind(self, shard: &Shard, node: NodeId) -> bool {
         shard.master() != Some(node)
             && (!shard.in_sync.contains(&node)

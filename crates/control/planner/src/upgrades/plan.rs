@@ -380,7 +380,8 @@ impl Planner<'_> {
         }
         let may_lead = |node: &Node| self.survey.may_lead(shard, node);
         let Some(target) = successor(desired, observed, shard, now, may_lead) else {
-            let why = format!("no replica of {} of {} can take over", shard.id, shard.instance);
+            let none = || format!("no replica of {} of {} can take over", shard.id, shard.instance);
+            let why = self.survey.indexing(shard).unwrap_or_else(none);
             let must_wait = !self.open.terms.force || self.survey.nodes(shard).any(may_lead);
             return must_wait.then_some(Next::Wait(why));
         };

@@ -64,11 +64,15 @@ pub(crate) fn disable_huge_pages() {
     }
 }
 
-/// The meaning of `io-threads auto`: half of the cores that affinity and cgroup allow. The log, replication and Linux need the rest.
-pub(crate) fn auto_io_threads() -> usize {
+/// The cores that affinity and cgroup allow.
+pub(crate) fn cores() -> usize {
     static CORES: OnceLock<usize> = OnceLock::new();
-    let cores = CORES.get_or_init(|| thread::available_parallelism().map_or(1, usize::from));
-    (cores / 2).clamp(1, AUTO_IO_THREADS_MAX)
+    *CORES.get_or_init(|| thread::available_parallelism().map_or(1, usize::from))
+}
+
+/// The meaning of `io-threads auto`: half of the cores. The log, replication and Linux need the rest.
+pub(crate) fn auto_io_threads() -> usize {
+    (cores() / 2).clamp(1, AUTO_IO_THREADS_MAX)
 }
 
 /// `Linux 6.1.0 x86_64`

@@ -10,14 +10,19 @@
 //!
 //! Invariant: without an index, a turn pays one comparison.
 
+mod builders;
+mod debt;
 mod threads;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::Awake;
+use builders::Builders;
+use debt::Speed;
 use net::Token;
-use search::{Cursors, Indexes, Key, Reader, Rows};
+use protocol::message::IndexDebt;
+use search::{Cursors, Indexes, IsOver, Key, Reader, Rows, Shard};
 use store::Graveyard;
 use store::indexes::QueryMemory;
 pub(crate) use threads::Task;
@@ -38,6 +43,8 @@ pub(crate) struct Searches {
     pub(crate) indexes: Indexes,
     pub(crate) cursors: Cursors,
     pacer: Pacer,
+    speed: Speed,
+    builders: Builders,
     /// The time until the next slice of the indexes. `None`: the indexes have no work.
     rest: Option<Duration>,
     pub(crate) waits: BTreeMap<Token, Wait>,
@@ -102,7 +109,7 @@ impl Drop for Wait {
 impl Searches {
     #[inline]
     pub(crate) fn is_unused(&self, keys: &Keyspace) -> bool {
-        self.indexes.is_unused(keys.store()) && self.waits.is_empty()
+        self.indexes.is_unused(keys.store()) && self.waits.is_empty() && !keys.has_index_debt()
     }
 
     /// How long the executor may wait.
@@ -133,22 +140,62 @@ impl Searches {
         ready.into_iter().map(|(token, _)| *token).collect()
     }
 
-    /// Gives the indexes their share of a turn.
+    /// Runs one slice of the indexes, which ends at `until`.
+    pub(crate) fn slice<T>(
+        &mut self,
+        keys: &mut Keyspace,
+        until: Awake,
+        work: impl FnOnce(&mut Indexes, &mut Shard<'_>, IsOver<'_>) -> T,
+    ) -> T {
+        let (begin, reads) = (awake_clock(), self.indexes.reads());
+        let result = work(&mut self.indexes, &mut keys.for_indexes(), &|| awake_clock() >= until);
+        if self.indexes.reads() > reads {
+            self.speed.note(awake_clock().since(begin), self.indexes.reads() - reads);
+            self.builders.start(self.indexes.take_graph_jobs());
+        }
+        result
+    }
+
+    /// `None`: the indexes owe nothing.
+    pub(crate) fn debt(&self, keys: &Keyspace) -> Option<IndexDebt> {
+        let debt = self.indexes.debt(keys.store());
+        let unread = debt.noted + debt.unread;
+        let debt = IndexDebt {
+            keys: unread as u64,
+            bytes: debt.added_bytes as u64,
+            ms: self.speed.time_of(unread).as_millis() as u64,
+            vectors: self.indexes.unlinked(),
+        };
+        (debt != IndexDebt::default()).then_some(debt)
+    }
+
+    /// Gives the indexes their share of a turn. At the bound of their debt, that share is a whole slice in each turn.
     pub(crate) fn step(&mut self, env: &Environment, keys: &mut Keyspace) {
         self.cursors.expire(keys.now());
         let begin = awake_clock();
-        let has_work =
-            |own: &Searches, keys: &Keyspace| !env.is_loading && own.indexes.has_work(keys.store());
+        let has_work = |own: &mut Searches, keys: &mut Keyspace| {
+            !env.is_loading && own.indexes.has_work(keys.store_mut())
+        };
         self.rest = None;
         if has_work(self, keys) {
-            self.rest = self.pacer.rest(begin, Others::of(&env.counters, keys.followed_op()));
+            let others = Others::of(&env.counters, keys.followed_op());
+            self.rest = self.pacer.rest(begin, others).filter(|_| !keys.is_index_behind);
             if self.rest.is_none() {
-                let until = self.pacer.slice_end(begin);
-                self.indexes.work(&mut keys.for_indexes(), &|| awake_clock() >= until);
+                let until = if keys.is_index_behind {
+                    begin.plus(SLICE)
+                } else {
+                    self.pacer.slice_end(begin)
+                };
+                self.slice(keys, until, Indexes::work);
                 self.pacer.walked(begin, awake_clock());
                 self.rest = has_work(self, keys).then_some(Duration::ZERO);
             }
         }
+        let debt = self.indexes.debt(keys.store());
+        keys.index_debt_bytes = debt.added_bytes as u64;
+        keys.is_index_behind = debt.noted > 0
+            && !env.is_loading
+            && self.speed.is_at_bound(&debt, env.limits.maxmemory);
         if !self.waits.is_empty() && !self.ready(env, begin).is_empty() {
             self.rest = Some(Duration::ZERO);
         }

@@ -112,6 +112,12 @@ pub struct Keyspace {
     pub(crate) waits_for_others: bool,
     /// At the beginning of the turn so much waited for the disk that writes of clients are held.
     pub(crate) waits_for_log: bool,
+    /// The indexes have reached the bound of their debt. Writers of documents and slot moves wait.
+    pub(crate) is_index_behind: bool,
+    /// At the beginning of the turn, one of the two previous fields was set.
+    pub(crate) is_throttled: bool,
+    /// The memory that new documents will take in their indexes. `maxmemory` counts that memory already.
+    pub(crate) index_debt_bytes: u64,
     /// At the beginning of the turn the log took what is written.
     is_log_sound: bool,
     /// ... and its disk had no room for more data.
@@ -181,6 +187,9 @@ impl Keyspace {
             is_still: false,
             waits_for_others: false,
             waits_for_log: false,
+            is_index_behind: false,
+            is_throttled: false,
+            index_debt_bytes: 0,
             is_log_sound: true,
             is_disk_scarce: false,
             is_abandoned: false,
@@ -377,6 +386,7 @@ impl Keyspace {
         self.lead_ms = lead_ms;
         self.hold_still(is_still);
         self.waits_for_log = self.is_log_behind();
+        self.is_throttled = self.waits_for_log | self.is_index_behind;
         let log = self.log.as_ref();
         self.is_log_sound = log.is_none_or(Appender::is_sound);
         // A checkpoint that limits the log gives its space back, so writers wait for it.

@@ -132,8 +132,8 @@ impl AdmissionContext<'_> {
         {
             return Admission::Refuse(script::busy(running.kind));
         }
-        if Caller::Client.is_held(&node.env.holds, keys.waits_for_log)
-            && (self.is_held(spec, args, session)
+        if Caller::Client.is_held(&node.env.holds, keys.is_throttled)
+            && (self.is_held(spec, args, session) && self.meets_hold(spec, args, session, keys)
                 || spec.has(Flag::Readonly) && node.lacks_grouping(keys))
         {
             return Admission::Hold;
@@ -220,6 +220,21 @@ impl AdmissionContext<'_> {
         !is_queueing
             && (may_write(spec, args)
                 || is_exec && queue.any(|queued| may_write(queued.spec, &queued.args())))
+    }
+
+    /// The debt of the indexes holds only the commands that name a document. All other holds apply to each write.
+    #[cold]
+    fn meets_hold(
+        &self,
+        spec: &CommandSpec,
+        args: &Args<'_>,
+        session: &Session,
+        keys: &Keyspace,
+    ) -> bool {
+        let mut queue = session.transaction.iter().flat_map(|transaction| &transaction.queue);
+        Caller::Client.is_held(&self.node.env.holds, keys.waits_for_log)
+            || keys.names_document(session.db, spec, args)
+            || queue.any(|queued| keys.names_document(session.db, queued.spec, &queued.args()))
     }
 
     /// Whether a command has a flag: one that calls a script which declares what it does has the flags of the script.

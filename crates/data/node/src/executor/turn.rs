@@ -178,8 +178,9 @@ impl Executor {
             || self.node.eviction.is_unfinished
             || self.node.follower.sink.as_ref().is_some_and(|sink| sink.is_busy(monotonic_clock()));
         // The coordinator of a cut ends its own hold at the end of a turn.
-        let is_released =
-            !self.held.is_empty() && self.node.env.holds.is_empty() && !self.keys.waits_for_log;
+        let is_released = !self.held.is_empty()
+            && self.node.env.holds.is_empty()
+            && !(self.keys.waits_for_log || self.keys.is_index_behind);
         if !self.node.front.ready.is_empty() || !self.deferred.is_empty() || is_released {
             Duration::ZERO
         } else if self.keys.is_log_behind() {
@@ -690,7 +691,7 @@ impl Executor {
         } else if self.node.awaits_grouping() {
             self.node.compare_grouping(&self.keys, monotonic_clock());
         }
-        if self.node.env.holds.is_empty() && !self.keys.waits_for_log {
+        if self.node.env.holds.is_empty() && !self.keys.is_throttled {
             let held = std::mem::take(&mut self.held);
             self.release_held(&held);
         }
@@ -714,6 +715,11 @@ impl Executor {
             }
             self.look_after_clients();
             self.wake_claimers();
+            if self.keys.is_index_behind {
+                // Another hold may have caught clients that write no document.
+                let held = std::mem::take(&mut self.held);
+                self.release_held(&held);
+            }
             self.node.removals.beat(&self.node.env, &self.keys);
             self.node.notify_agent(&self.keys);
             self.node.front.proxies.expire(monotonic_clock());

@@ -107,8 +107,7 @@ impl Replication {
             }
             Role::Replica(upstream) => {
                 let sync = upstream.sync(position.opid, self.own_loading());
-                let link = upstream.state(position.opid, now);
-                (NodeRole::Replica, Some(link), Some(sync), Vec::new())
+                (NodeRole::Replica, Some(upstream.state(position.opid, now)), Some(sync), vec![])
             }
         };
         let (endpoint, (set_version, set_held)) = match &self.role {
@@ -160,6 +159,7 @@ impl Replication {
             credentials: self.identity.credentials.as_ref().map(|credentials| credentials.seal()),
             source: node.follower.import_report(&node.env, &node.front, keys),
             usage: (phase == NodePhase::Ready).then(|| usage(node, keys)),
+            index_debt: node.searches.debt(keys).filter(|_| phase == NodePhase::Ready),
             // The agent measures the process.
             memory_bytes: 0,
             cut_overdue_seconds: Some(node.cuts.overdue_seconds(now)).filter(|it| *it > 0),

@@ -36,6 +36,11 @@ impl<'b> Budget<'b> {
         Budget { is_over, is_trial, units: 0 }
     }
 
+    /// Whether the work runs in the executor, and can be repeated in a thread.
+    pub(super) fn is_trial(&self) -> bool {
+        self.is_trial
+    }
+
     /// Ends a trial before work that would be cut off, and would then be done again.
     pub(super) fn expect(&self, units: u64) -> Result<(), Halt> {
         if self.is_trial && units > TRIAL_UNITS_MAX { Err(Halt::Overtime) } else { Ok(()) }

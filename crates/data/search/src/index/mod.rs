@@ -8,14 +8,17 @@
 //! Invariant: a change of a document removes its old entries at once. Nothing waits for a collection of garbage.
 
 mod budget;
+mod builder;
 mod graph;
 mod matching;
 mod numbers;
+mod postings;
 mod scores;
 mod select;
 mod sketch;
+pub(crate) mod space;
 mod terms;
-pub(crate) mod vectors;
+mod vectors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,6 +31,7 @@ use crate::record::{Content, Record};
 use crate::schema::{Field, FieldKind, Flag, Schema};
 use crate::text;
 pub use budget::Halt;
+pub use builder::GraphJob;
 use numbers::Numbers;
 pub(crate) use numbers::distance as geo_distance;
 pub use scores::Counts;
@@ -36,7 +40,10 @@ pub(crate) use select::{Hit, Order};
 use terms::Terms;
 use vectors::Vectors;
 
+/// Of a document.
 type Id = u32;
+/// Of a distinct vector.
+type NodeId = u32;
 pub type Key = Arc<[u8]>;
 
 #[derive(Debug)]
@@ -58,6 +65,27 @@ pub struct Index {
     /// The failures in served slots.
     visible_failures: u64,
     key_bytes: usize,
+    /// After FT.ALTER: the documents that lack the columns from `filled_fields` on. The set may have ids without a document.
+    unfilled: RoaringBitmap,
+    filled_fields: usize,
+}
+
+/// About the memory of the parts of an index, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Memory {
+    pub(crate) documents: usize,
+    pub(crate) keys: usize,
+    /// Terms and numbers, with their sets of documents.
+    pub(crate) inverted: usize,
+    pub(crate) sort_keys: usize,
+    /// With their graphs.
+    pub(crate) vectors: usize,
+}
+
+impl Memory {
+    pub(crate) fn total(self) -> usize {
+        self.documents + self.keys + self.inverted + self.sort_keys + self.vectors
+    }
 }
 
 #[derive(Debug)]
@@ -98,6 +126,8 @@ impl Index {
     pub(crate) fn new(schema: Arc<Schema>) -> Index {
         Index {
             columns: schema.fields.iter().map(Column::new).collect(),
+            filled_fields: schema.fields.len(),
+            unfilled: RoaringBitmap::new(),
             schema,
             documents: Slab::new(),
             ids: BTreeMap::new(),
@@ -111,36 +141,73 @@ impl Index {
         }
     }
 
-    /// Makes the index agree with the present record of a key. `deadline`: when the key must be read again.
+    /// Adds the columns of a schema that [extends](Schema::extends) the present schema. The other columns stay.
+    pub(crate) fn extend(&mut self, schema: Arc<Schema>) {
+        self.filled_fields = self.filled_fields();
+        self.columns.extend(schema.fields[self.columns.len()..].iter().map(Column::new));
+        if self.filled_fields < self.columns.len() {
+            self.unfilled.insert_range(
+                0..self.documents.iter().next_back().map_or(0, |(id, _)| id as Id + 1),
+            );
+        }
+        self.schema = schema;
+    }
+
+    /// The number of leading fields that all documents have in their columns.
+    pub fn filled_fields(&self) -> usize {
+        if self.unfilled.is_empty() { self.columns.len() } else { self.filled_fields }
+    }
+
+    pub(crate) fn unfilled(&self) -> usize {
+        self.unfilled.len() as usize
+    }
+
+    /// The key of an unfilled document, and the first field to read.
+    pub(crate) fn next_unfilled(&mut self) -> Option<(Key, usize)> {
+        loop {
+            let id = self.unfilled.max()?;
+            self.unfilled.remove(id);
+            if let Some(document) = self.documents.get(id as usize) {
+                return Some((document.key.clone(), self.filled_fields));
+            }
+        }
+    }
+
+    /// Makes the index agree with the present record of a key, in the fields from `first_field` on.
+    /// The record comes with the time at which the key must be read again.
     pub(crate) fn update(
         &mut self,
-        key: &[u8],
+        key: Key,
         slot: Slot,
         record: Option<(Record<'_>, Option<UnixMs>)>,
+        first_field: usize,
     ) {
         let schema = Arc::clone(&self.schema);
-        if let Some((slot, _)) = self.failures.remove(key) {
+        if let Some((slot, _)) = self.failures.remove(&key) {
             self.visible_failures -= u64::from(self.serves(slot));
         }
-        let Some((record, deadline)) = record else { return self.remove(key) };
-        let contents = match schema
-            .fields
-            .iter()
-            .map(|field| record.content(field))
-            .collect::<Result<Vec<_>, _>>()
-        {
-            Ok(contents) => contents,
-            Err(reason) => {
-                self.failures.insert(key.into(), (slot, reason));
-                self.visible_failures += u64::from(self.serves(slot));
-                return self.remove(key);
-            }
-        };
-        let id = self.ids.get(key).copied().unwrap_or_else(|| self.add(key, slot));
+        let Some((record, deadline)) = record else { return self.remove(&key) };
+        let fields = &schema.fields[first_field..];
+        let contents =
+            match fields.iter().map(|it| record.content(it)).collect::<Result<Vec<_>, _>>() {
+                Ok(contents) => contents,
+                Err(reason) => {
+                    self.remove(&key);
+                    self.failures.insert(key, (slot, reason));
+                    self.visible_failures += u64::from(self.serves(slot));
+                    return;
+                }
+            };
+        let id = self.id_for(key, slot);
         self.hide(id);
-        let columns = self.columns.iter_mut().zip(&schema.fields).zip(contents);
-        let words =
-            columns.map(|((column, field), content)| column.set(id, &schema, field, content));
+        self.unfilled.remove(id);
+        for ((column, field), content) in
+            self.columns[first_field..].iter_mut().zip(fields).zip(contents)
+        {
+            column.set(id, &schema, field, content);
+        }
+        let is_text = |at: &usize| matches!(schema.fields[*at].kind, FieldKind::Text { .. });
+        let words = (0..self.columns.len()).filter(is_text).map(|at| self.terms(at).word_count(id));
         let words = u32::try_from(words.sum::<usize>()).unwrap_or(u32::MAX);
         let document = &mut self.documents[id as usize];
         if let Some(old) = document.deadline {
@@ -151,14 +218,18 @@ impl Index {
         self.show_if_served(id);
     }
 
-    fn add(&mut self, key: &[u8], slot: Slot) -> Id {
-        let key = Key::from(key);
-        self.key_bytes += key.len();
-        let id =
-            self.documents.insert(Document { key: key.clone(), slot, words: 0, deadline: None });
-        let id = Id::try_from(id).expect("a shard has fewer than 2^32 keys");
-        self.ids.insert(key, id);
-        id
+    /// Adds a document if the key has none.
+    fn id_for(&mut self, key: Key, slot: Slot) -> Id {
+        *self.ids.entry(key).or_insert_with_key(|key| {
+            self.key_bytes += key.len();
+            let id = self.documents.insert(Document {
+                key: key.clone(),
+                slot,
+                words: 0,
+                deadline: None,
+            });
+            Id::try_from(id).expect("a shard has fewer than 2^32 keys")
+        })
     }
 
     fn remove(&mut self, key: &[u8]) {
@@ -210,26 +281,32 @@ impl Index {
         Some(self.documents[*id as usize].key.clone())
     }
 
-    /// The vectors that are in no graph yet. A search scans these vectors.
-    pub(crate) fn unlinked(&self) -> u64 {
-        let of = |column: &Column| {
-            if let Values::Vectors(it) = &column.values { it.unlinked() } else { 0 }
-        };
-        self.columns.iter().map(of).sum()
+    fn all_vectors(&self) -> impl Iterator<Item = &Vectors> {
+        self.columns.iter().filter_map(|column| match &column.values {
+            Values::Vectors(vectors) => Some(vectors),
+            Values::Terms(_) | Values::Numbers(_) => None,
+        })
     }
 
-    /// Puts one vector into its graph.
-    pub(crate) fn link_next(&mut self) -> bool {
-        let link = |column: &mut Column| {
-            if let Values::Vectors(it) = &mut column.values { it.link_next() } else { false }
-        };
-        self.columns.iter_mut().any(link)
+    /// The vectors that are in no graph yet. A search scans these vectors.
+    pub(crate) fn unlinked(&self) -> u64 {
+        self.all_vectors().map(Vectors::unlinked).sum()
+    }
+
+    /// The further jobs that the graphs need. `builders_max` is for each graph.
+    pub(crate) fn graph_jobs(&self, builders_max: usize) -> impl Iterator<Item = GraphJob> {
+        self.all_vectors().flat_map(move |vectors| vectors.graph_jobs(builders_max))
     }
 
     /// The documents in served slots.
     #[expect(clippy::len_without_is_empty, reason = "no caller asks")]
     pub fn len(&self) -> u64 {
         self.visible.len()
+    }
+
+    /// The documents in all slots.
+    pub(crate) fn documents(&self) -> usize {
+        self.documents.len()
     }
 
     /// The keys of the documents in served slots.
@@ -246,22 +323,23 @@ impl Index {
         self.visible_failures
     }
 
-    /// About the memory of everything but the vectors, and of the vectors with their graphs.
-    pub(crate) fn memory_bytes(&self) -> (usize, usize) {
-        // A key has its count of owners, and a place in a tree that is two thirds full.
-        let own = self.documents.capacity() * (size_of::<Document>() + 8)
-            + self.ids.len() * 56
-            + self.key_bytes;
-        self.columns.iter().fold((own, 0), |(others, vectors), column| {
-            let others = others
-                + column.sort_keys.capacity() * size_of::<Box<[u8]>>()
-                + column.sort_key_bytes;
+    pub(crate) fn memory(&self) -> Memory {
+        let mut memory = Memory {
+            documents: self.documents.capacity() * (size_of::<Document>() + 8),
+            // A key has its count of owners, and a place in a tree that is two thirds full.
+            keys: self.ids.len() * 56 + self.key_bytes,
+            ..Memory::default()
+        };
+        for column in &self.columns {
+            memory.sort_keys +=
+                column.sort_keys.capacity() * size_of::<Box<[u8]>>() + column.sort_key_bytes;
             match &column.values {
-                Values::Terms(terms) => (others + terms.memory_bytes(), vectors),
-                Values::Numbers(numbers) => (others + numbers.memory_bytes(), vectors),
-                Values::Vectors(own) => (others, vectors + own.memory_bytes()),
+                Values::Terms(terms) => memory.inverted += terms.memory_bytes(),
+                Values::Numbers(numbers) => memory.inverted += numbers.memory_bytes(),
+                Values::Vectors(vectors) => memory.vectors += vectors.memory_bytes(),
             }
-        })
+        }
+        memory
     }
 
     fn terms(&self, field: usize) -> &Terms {
@@ -298,8 +376,7 @@ impl Column {
         Column { values, missing: RoaringBitmap::new(), sort_keys: Vec::new(), sort_key_bytes: 0 }
     }
 
-    /// Returns the number of words, if the field is a text.
-    fn set(&mut self, id: Id, schema: &Schema, field: &Field, content: Content<'_>) -> usize {
+    fn set(&mut self, id: Id, schema: &Schema, field: &Field, content: Content<'_>) {
         if matches!(content, Content::Missing) && field.has(Flag::IndexMissing) {
             self.missing.insert(id);
         } else {
@@ -310,8 +387,8 @@ impl Column {
                 numbers.set(id, &new)
             }
             (Values::Numbers(numbers), _) => numbers.set(id, &[]),
-            (Values::Vectors(vectors), Content::Vector(new)) => vectors.set(id, Some(new)),
-            (Values::Vectors(vectors), _) => vectors.set(id, None),
+            (Values::Vectors(vectors), Content::Vectors(new)) => vectors.set(id, new),
+            (Values::Vectors(vectors), _) => vectors.set(id, Vec::new()),
             (Values::Terms(terms), content) => {
                 let texts = if let Content::Texts(texts) = content { texts } else { Vec::new() };
                 if field.has(Flag::Sortable) {
@@ -321,11 +398,10 @@ impl Column {
                     self.sort_key_bytes -= old.map_or(0, |it| it.len());
                 }
                 if !field.has(Flag::NoIndex) {
-                    return terms.set_texts(id, schema, field, &texts);
+                    terms.set_texts(id, schema, field, &texts);
                 }
             }
         }
-        0
     }
 }
 

@@ -5,8 +5,10 @@ use std::cmp::Ordering;
 use roaring::RoaringBitmap;
 
 use super::budget::{Budget, Halt};
+use super::vectors::Within;
 use super::{Counts, Id, Index, Key, Values};
-use crate::query::Query;
+use crate::query::{Node, Query};
+use crate::schema::{Field, FieldKind, Schema};
 use crate::value::Value;
 use crate::{IsOver, ROWS_MAX, error};
 
@@ -72,6 +74,21 @@ impl Selection {
     pub fn needs_counts(&self) -> bool {
         self.has_scores
     }
+
+    /// The number of leading fields that must be [filled](Index::filled_fields).
+    pub fn fields_needed(&self, schema: &Schema) -> usize {
+        // A score depends on the length of all texts.
+        let is_scored =
+            |field: &Field| self.has_scores && matches!(field.kind, FieldKind::Text { .. });
+        let sorted = if let Order::Column { field, .. } = self.order { Some(field) } else { None };
+        let probed = self.query.probe.as_ref().map(|probe| probe.field);
+        let others = [schema.fields.iter().rposition(is_scored), sorted, probed, self.tags_of];
+        others
+            .into_iter()
+            .flatten()
+            .map(|field| field + 1)
+            .fold(self.query.filter.fields_needed(), usize::max)
+    }
 }
 
 /// A missing value comes last in both directions.
@@ -105,10 +122,13 @@ impl Index {
             RoaringBitmap::from_iter(keys.iter().filter_map(|key| self.ids.get(&key[..])))
                 & &self.visible
         });
-        let mut matches = self.matches(filter, named.as_ref().unwrap_or(&self.visible), budget)?;
-        if selection.query.nearest.is_some() {
-            matches = self.nearest(&selection.query, &matches, budget)?;
-        }
+        let (query, within) = (&selection.query, named.as_ref().unwrap_or(&self.visible));
+        let matches = match (query.nearest, filter) {
+            (None, _) => self.matches(filter, within, budget)?,
+            // A copy of the set would cost more with each document.
+            (Some(_), Node::All) => self.nearest(query, within, budget)?,
+            (Some(_), _) => self.nearest(query, &self.matches(filter, within, budget)?, budget)?,
+        };
         selected.total = matches.len();
         let candidates = self.best(selection, matches, budget)?;
         if candidates.len() > ROWS_MAX {
@@ -153,8 +173,9 @@ impl Index {
         budget: &mut Budget<'_>,
     ) -> Result<RoaringBitmap, Halt> {
         let (wanted, probe) = query.nearest.zip(query.probe.as_ref()).expect("KNN has a vector");
-        let mut found =
-            self.vectors(probe.field).nearest(&probe.vector, wanted, matches, budget)?;
+        let within =
+            Within { documents: matches, is_all: matches.len() == self.documents.len() as u64 };
+        let mut found = self.vectors(probe.field).nearest(&probe.vector, wanted, within, budget)?;
         if found.len() > wanted.count {
             let by_key = |a, b| self.key(a).cmp(self.key(b));
             found.select_nth_unstable_by(wanted.count, |a, b| {

@@ -4,13 +4,16 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::BuildHasher;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use foldhash::fast::RandomState;
 use roaring::{MultiOps, RoaringBitmap};
 use slab::Slab;
 
 use super::budget::{Budget, Halt};
+use super::postings::Postings;
 use super::{Id, place};
 use crate::query::Pattern;
 use crate::schema::{Field, FieldKind, Flag, Schema};
@@ -20,11 +23,16 @@ pub(super) type TermId = u32;
 
 /// Stands between two values of a field, so that no phrase spans both.
 const GAP: TermId = TermId::MAX;
+const RECENT_PAIRS_MAX: usize = 128 << 10;
 
 #[derive(Debug)]
 pub(super) struct Terms {
     by_text: BTreeMap<Arc<[u8]>, TermId>,
     terms: Slab<Term>,
+    /// A cache of `by_text` by hash, in pairs with the newer term first. An entry may be outdated, so a look-up compares the text.
+    /// Unlike a hash table, this cache is bounded and never rehashes.
+    recent: Vec<[TermId; 2]>,
+    hasher: RandomState,
     /// The terms that differ from their stems. `None`: the field has no stems.
     by_stem: Option<BTreeSet<(Vec<u8>, TermId)>>,
     /// By document.
@@ -39,28 +47,22 @@ struct Term {
     documents: Postings,
 }
 
-/// Most terms are in a single document.
-#[derive(Debug)]
-enum Postings {
-    One(Id),
-    Many(Box<RoaringBitmap>),
-}
-
 impl Terms {
     pub(super) fn new(has_stems: bool) -> Terms {
-        let (by_text, terms, sequences) = Default::default();
-        Terms { by_text, terms, by_stem: has_stems.then(BTreeSet::new), sequences, bytes: 0 }
+        let (by_text, terms, hasher, sequences) = Default::default();
+        let (recent, by_stem) = (vec![[GAP; 2]], has_stems.then(BTreeSet::new));
+        Terms { by_text, terms, recent, hasher, by_stem, sequences, bytes: 0 }
     }
 
-    /// Replaces the terms of a document. Returns the number of words, if the field is a text.
+    /// Replaces the terms of a document.
     pub(super) fn set_texts(
         &mut self,
         id: Id,
         schema: &Schema,
         field: &Field,
         texts: &[Cow<'_, [u8]>],
-    ) -> usize {
-        let (mut sequence, mut words) = (Vec::new(), 0);
+    ) {
+        let mut sequence = Vec::with_capacity(texts.iter().map(|text| text.len() / 6).sum());
         for text in texts {
             if let FieldKind::Tag { separator } = field.kind {
                 let tags = text.split(|byte| Some(*byte) == separator).map(<[u8]>::trim_ascii);
@@ -70,42 +72,51 @@ impl Terms {
                     } else {
                         text::lowercase(tag)
                     };
-                    sequence.push(self.add(&tag, id));
+                    sequence.push(self.term_for(&tag, id));
                 }
                 continue;
             }
             sequence.extend((!sequence.is_empty()).then_some(GAP));
             if text.is_empty() && field.has(Flag::IndexEmpty) {
-                sequence.push(self.add(b"", id));
+                sequence.push(self.term_for(b"", id));
             }
             for word in text::words(text).filter(|word| !schema.is_stop_word(word)) {
-                sequence.push(self.add(&word, id));
-                words += 1;
+                sequence.push(self.term_for(&word, id));
             }
         }
+        // In a loop of their own, the cache misses of these sets overlap.
+        for term in sequence.iter().filter(|term| **term != GAP) {
+            self.terms[*term as usize].documents.insert(id);
+        }
         self.replace(id, sequence);
-        words
+    }
+
+    /// The id of a term. A new term begins with the document `id`.
+    #[inline]
+    fn term_for(&mut self, text: &[u8], id: Id) -> TermId {
+        let at = self.hasher.hash_one(text) as usize & (self.recent.len() - 1);
+        let is_it =
+            |term: &TermId| self.terms.get(*term as usize).is_some_and(|it| *it.text == *text);
+        if let Some(term) = self.recent[at].into_iter().find(is_it) {
+            return term;
+        }
+        let term = self.by_text.get(text).copied().unwrap_or_else(|| self.add(text, id));
+        self.recent[at] = [term, self.recent[at][0]];
+        if self.recent.len() < (2 * self.terms.len()).min(RECENT_PAIRS_MAX) {
+            self.recent = vec![[GAP; 2]; 2 * self.recent.len()];
+        }
+        term
     }
 
     fn add(&mut self, text: &[u8], id: Id) -> TermId {
-        let Some(&term) = self.by_text.get(text) else {
-            let text = Arc::<[u8]>::from(text);
-            let term = self.terms.insert(Term { text: text.clone(), documents: Postings::One(id) })
-                as TermId;
-            self.by_stem
-                .iter_mut()
-                .for_each(|stems| stems.extend(text::stem(&text).map(|stem| (stem, term))));
-            self.bytes += text.len();
-            self.by_text.insert(text, term);
-            return term;
-        };
-        match &mut self.terms[term as usize].documents {
-            Postings::One(only) if *only == id => {}
-            documents @ &mut Postings::One(only) => {
-                *documents = Postings::Many(Box::new([only, id].into()))
-            }
-            Postings::Many(ids) => _ = ids.insert(id),
-        }
+        let text = Arc::<[u8]>::from(text);
+        let term =
+            self.terms.insert(Term { text: text.clone(), documents: Postings::One(id) }) as TermId;
+        self.by_stem
+            .iter_mut()
+            .for_each(|stems| stems.extend(text::stem(&text).map(|stem| (stem, term))));
+        self.bytes += text.len();
+        self.by_text.insert(text, term);
         term
     }
 
@@ -114,10 +125,14 @@ impl Terms {
         if self.sequence(id) == sequence {
             return;
         }
-        let mut kept = sequence.clone();
-        let mut old = std::mem::replace(place(&mut self.sequences, id), sequence.into()).into_vec();
+        let mut old =
+            std::mem::replace(place(&mut self.sequences, id), sequence[..].into()).into_vec();
         // A place in the sequence, and in the set of the term.
-        self.bytes = self.bytes + 6 * kept.len() - 6 * old.len();
+        self.bytes = self.bytes + 6 * sequence.len() - 6 * old.len();
+        if old.is_empty() {
+            return;
+        }
+        let mut kept = sequence;
         kept.sort_unstable();
         old.sort_unstable();
         old.dedup();
@@ -128,12 +143,7 @@ impl Terms {
     }
 
     fn remove(&mut self, term: TermId, id: Id) {
-        let documents = &mut self.terms[term as usize].documents;
-        if let Postings::Many(ids) = documents {
-            ids.remove(id);
-            if let Some(only) = ids.min().filter(|first| ids.max() == Some(*first)) {
-                *documents = Postings::One(only);
-            }
+        if self.terms[term as usize].documents.remove(id) {
             return;
         }
         let Term { text, .. } = self.terms.remove(term as usize);
@@ -148,6 +158,12 @@ impl Terms {
 
     pub(super) fn sequence(&self, id: Id) -> &[TermId] {
         self.sequences.get(id as usize).map_or(&[], |sequence| sequence)
+    }
+
+    pub(super) fn word_count(&self, id: Id) -> usize {
+        let empty = self.by_text.first_key_value().filter(|(text, _)| text.is_empty());
+        let empty = empty.map_or(GAP, |(_, term)| *term);
+        self.sequence(id).iter().filter(|term| **term != GAP && **term != empty).count()
     }
 
     /// The terms that match, in ascending order. No match is left out, however many there are.
@@ -193,7 +209,7 @@ impl Terms {
         for term in terms {
             match &self.terms[*term as usize].documents {
                 Postings::One(id) => singles.extend(within.contains(*id).then_some(*id)),
-                Postings::Many(ids) => sets.push(&**ids),
+                Postings::Many(ids) => sets.push(ids),
             }
         }
         budget.spend(
@@ -209,16 +225,15 @@ impl Terms {
     }
 
     pub(super) fn all_among(&self, documents: &RoaringBitmap) -> impl Iterator<Item = &[u8]> {
-        let is_used = |term: TermId| match &self.terms[term as usize].documents {
-            Postings::One(id) => documents.contains(*id),
-            Postings::Many(ids) => !ids.is_disjoint(documents),
-        };
+        let is_used = |term: TermId| self.terms[term as usize].documents.intersects(documents);
         self.by_text.iter().filter(move |(_, term)| is_used(**term)).map(|(text, _)| &**text)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
         let stems = self.by_stem.as_ref().map_or(0, BTreeSet::len) * 64;
-        let terms = self.terms.capacity() * size_of::<Term>() + self.by_text.len() * 56;
+        let terms = self.terms.capacity() * size_of::<Term>()
+            + self.by_text.len() * 56
+            + size_of_val(&self.recent[..]);
         self.bytes + terms + stems + self.sequences.capacity() * size_of::<Box<[TermId]>>()
     }
 }

@@ -113,6 +113,25 @@ impl Pattern {
 impl Node {
     pub(crate) const NOTHING: Node = Node::Or(Vec::new());
 
+    /// The number of leading fields of the schema that contain all fields of this filter.
+    pub(crate) fn fields_needed(&self) -> usize {
+        match self {
+            Node::All => 0,
+            Node::And(nodes) | Node::Or(nodes) => {
+                nodes.iter().map(Node::fields_needed).max().unwrap_or(0)
+            }
+            Node::Not(node) | Node::Optional(node) | Node::Weighted(_, node) => {
+                node.fields_needed()
+            }
+            Node::Text(term) => term.fields.iter().max().map_or(0, |field| field + 1),
+            Node::Tags { field, .. }
+            | Node::Range { field, .. }
+            | Node::Circle { field, .. }
+            | Node::Near { field, .. }
+            | Node::Missing(field) => field + 1,
+        }
+    }
+
     /// The terms that add to scores, each with its weight.
     pub(crate) fn scored_terms(&self) -> Vec<(f64, &TextTerm)> {
         match self {

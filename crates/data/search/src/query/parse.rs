@@ -12,7 +12,7 @@ use std::ops::Bound;
 use base::number::parse_double;
 
 use super::{Nearest, Node, Pattern, Probe, Query, TextTerm};
-use crate::index::vectors;
+use crate::index::space;
 use crate::schema::{EFFORT_MAX, FieldKind, Flag, Schema};
 use crate::text::{self, is_separator, take_until};
 use crate::words::{Words, count_of, float_of};
@@ -556,7 +556,7 @@ impl<'q> Parser<'q> {
         else {
             return self.check_kind(field, "VECTOR").and_then(|()| self.syntax_error());
         };
-        let vector = vectors::of_bytes(&spec, self.parameter(name)?);
+        let vector = space::of_bytes(&spec, self.parameter(name)?);
         let vector = vector
             .map_err(|why| error(format_args!("Error parsing vector similarity query: {why}")))?;
         let name = [b"__", &definition.name[..], b"_score"].concat().into();

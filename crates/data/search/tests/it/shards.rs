@@ -30,7 +30,14 @@ impl Member {
         while self.indexes.has_work(shard.store) {
             self.indexes.work(shard, &|| false);
         }
-        self.indexes.prepare(shard, (0, NAME), &|| false).unwrap().index
+        let index = self.indexes.prepare(shard, (0, NAME), &|| false).unwrap().index;
+        for job in self.indexes.take_graph_jobs() {
+            let mut job = Some(job);
+            while let Some(rest) = job.take() {
+                job = rest.run();
+            }
+        }
+        index
     }
 
     fn select(&mut self, request: &Request<'_>, selection: Selection) -> Reader {
@@ -135,7 +142,7 @@ impl Shards {
 
     fn finish(&mut self, request: &Request<'_>, parts: Vec<Part>) -> Vec<String> {
         let (Member { store, indexes, .. }, mut out) = (&mut self.0[0], Vec::new());
-        let (_, schema) = indexes.schema(store, 0, NAME).unwrap();
+        let schema = indexes.open(store, 0, NAME).unwrap().schema;
         let (index, reply) = (
             (NAME, resolve(store.db(0), NAME).unwrap().checksum(), &*schema),
             &mut ReplyWriter::new(&mut out, Protocol::Resp2),

@@ -13,8 +13,9 @@ mod top_keys;
 
 pub use moves::{MoveOrder, MoveState, MoveTask};
 pub use node::{
-    DISK_WELL_AGAIN_MS, DirectClients, DiskRoom, DiskState, FullSync, LinkState, NodePhase,
-    NodeRole, NodeState, Removal, RemovalRun, ReplicaState, ScrubState, SyncState, Usage,
+    DISK_WELL_AGAIN_MS, DirectClients, DiskRoom, DiskState, FullSync, IndexDebt, LinkState,
+    NodePhase, NodeRole, NodeState, Removal, RemovalRun, ReplicaState, ScrubState, SyncState,
+    Usage,
 };
 pub use proxy::{LARGE_KEY_PREFIX, ProxyOrder, ProxyState};
 pub use reservation::{KeyFilter, Reservation};

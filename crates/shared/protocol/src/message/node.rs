@@ -156,6 +156,9 @@ pub struct NodeState {
     /// `None`: its data is not loaded, or it is older than 0.3.0.
     #[serde(default)]
     pub usage: Option<Usage>,
+    /// `None`: the search indexes have read all keys, or the node is older than 0.6.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index_debt: Option<IndexDebt>,
     /// `None`: no client has bypassed the proxies lately, or the node is older than 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub direct_clients: Option<DirectClients>,
@@ -174,6 +177,44 @@ pub struct NodeState {
     /// What keeps the node from doing as ordered, in words for a person.
     #[serde(default)]
     pub error: Option<String>,
+}
+
+/// The work that the search indexes of a node have yet to do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct IndexDebt {
+    /// The keys that the indexes have not read.
+    pub keys: u64,
+    /// About the memory that new documents will take in the indexes.
+    pub bytes: u64,
+    /// About the time for reading the keys. A query waits that long.
+    pub ms: u64,
+    /// The vectors that are in no graph yet. Each KNN query compares all these vectors.
+    pub vectors: u64,
+}
+
+impl IndexDebt {
+    /// Steady writes alone leave a smaller debt.
+    const SMALL: IndexDebt = IndexDebt { keys: 0, bytes: 0, ms: 300, vectors: 2000 };
+
+    /// Whether queries would notice if a node with this debt took over from a node with the debt `other`.
+    pub fn exceeds(&self, other: &IndexDebt) -> bool {
+        self.ms > Self::SMALL.ms.saturating_add(other.ms)
+            || self.vectors > Self::SMALL.vectors.saturating_add(other.vectors.saturating_mul(2))
+    }
+
+    pub fn is_noticeable(&self) -> bool {
+        self.exceeds(&IndexDebt::default())
+    }
+}
+
+impl std::fmt::Display for IndexDebt {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.ms > Self::SMALL.ms {
+            true => write!(f, "{} keys, about {} s", self.keys, self.ms.div_ceil(1000)),
+            false => write!(f, "{} vectors", self.vectors),
+        }
+    }
 }
 
 /// What cluster-aware clients have met at a node in the last ten minutes.
@@ -249,6 +290,7 @@ impl NodeState {
             cut_overdue_seconds: None,
             memory_bytes: 0,
             usage: None,
+            index_debt: None,
             takes_settings: false,
             capabilities: Capabilities::NONE,
             wish: None,

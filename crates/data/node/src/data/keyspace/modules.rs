@@ -1,6 +1,7 @@
 //! The questions of JSON, search and Bloom filters to the keyspace.
 
 use base::Slot;
+use catalog::{Args, CommandSpec};
 
 use super::{Keyspace, tentative};
 
@@ -10,6 +11,21 @@ impl Keyspace {
         let (now, served, hidden) =
             (self.now, self.served.clone(), tentative::HIDDEN_MARK.as_bytes());
         search::Shard { store: &mut self.store, now, served, hidden }
+    }
+
+    #[inline]
+    pub(crate) fn has_index_debt(&self) -> bool {
+        self.is_index_behind || self.index_debt_bytes > 0
+    }
+
+    /// Whether the command names a key that an index watches.
+    pub(crate) fn names_document(&self, db: u16, spec: &CommandSpec, args: &Args<'_>) -> bool {
+        let (db, mut is_found) = (self.store.db(db), false);
+        // Arguments that do not show their keys are refused later.
+        _ = catalog::keys(spec, args, |at, _| {
+            is_found |= db.watches_of(args.key(at)).next().is_some()
+        });
+        is_found
     }
 
     /// The modules of Redis whose commands take new data here.

@@ -9,7 +9,7 @@ use base::Awake;
 use catalog::KeyFlag;
 use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
 use protocol::handshake::Peer;
-use search::{IsOver, Kind, Schema, Status};
+use search::{Indexes, IsOver, Kind, Schema, Shard, Status};
 use store::indexes::QueryMemory;
 use wire::resp::reply::ErrorReply;
 
@@ -175,8 +175,10 @@ fn steady_grouping(cx: &mut NodeContext<'_>) -> Result<u64, ErrorReply> {
 /// Gives an index one slice.
 fn prepare(cx: &mut NodeContext<'_>, name: &[u8]) -> Result<Status, Stop> {
     let (db, until) = (cx.command.keys.db(), awake_clock().plus(SLICE));
-    let shard = &mut cx.command.keys.for_indexes();
-    Ok(cx.node.searches.indexes.prepare(shard, (db, name), &|| awake_clock() >= until)?)
+    let prepare = |indexes: &mut Indexes, shard: &mut Shard<'_>, is_over: IsOver<'_>| {
+        indexes.prepare(shard, (db, name), is_over)
+    };
+    Ok(cx.node.searches.slice(cx.command.keys, until, prepare)?)
 }
 
 /// Brings an index so far that `is_enough` holds. `None`: the command must be parked.
@@ -184,14 +186,16 @@ fn await_index(
     cx: &mut NodeContext<'_>,
     name: &[u8],
     wait: &Wait,
-    is_enough: fn(&Status) -> bool,
+    is_enough: impl Fn(&Status) -> bool,
 ) -> Result<Option<Status>, Stop> {
     loop {
         let status = QueryMemory::exempt(|| prepare(cx, name))?;
         if is_enough(&status) {
             return Ok(Some(status));
         } else if awake_clock() >= wait.until {
-            return Err(if status.scan.is_some() { STILL_INDEXING } else { search::TIMEOUT }.into());
+            return Err(
+                if status.build.is_some() { STILL_INDEXING } else { search::TIMEOUT }.into()
+            );
         } else if may_park(cx) {
             return Ok(None);
         } else if status.is_frozen {

@@ -32,7 +32,7 @@ impl Eviction {
         keys: &mut Keyspace,
     ) -> Room {
         let maxmemory = env.limits.maxmemory;
-        if maxmemory == 0 || memory::used_bytes() <= maxmemory {
+        if maxmemory == 0 || memory::used_bytes() + keys.index_debt_bytes <= maxmemory {
             self.is_unfinished = false;
             return Room::Enough;
         }
@@ -105,6 +105,31 @@ impl Eviction {
                 > maxmemory.saturating_add(maxmemory / part)
     }
 
+    /// The memory that a command may add, if the policy evicts all that it may. `None`: there is no limit.
+    /// The result has a margin, because callers only estimate their need.
+    pub(crate) fn room_bytes(
+        &self,
+        env: &Environment,
+        front: &Frontend,
+        keys: &Keyspace,
+    ) -> Option<u64> {
+        let (maxmemory, policy) = (env.limits.maxmemory, env.config.settings().maxmemory_policy);
+        let store = keys.store();
+        let evictable = match policy {
+            Policy::NoEviction => 0,
+            _ if policy.is_volatile() => {
+                (0..store.databases()).map(|db| store.db(db).volatile_len()).sum()
+            }
+            _ => return None,
+        };
+        let used =
+            counted(env, front, keys).saturating_sub(unfreed(keys) + self.spared(env, front));
+        let staying = used as f64 * (1.0 - evictable as f64 / store.len().max(1) as f64);
+        (maxmemory > 0).then(|| {
+            maxmemory.saturating_add(maxmemory / MARGIN_PART).saturating_sub(staying as u64)
+        })
+    }
+
     /// Counted memory that is about to be freed (bytes).
     #[inline]
     fn spared(&self, env: &Environment, front: &Frontend) -> u64 {
@@ -127,14 +152,14 @@ impl Eviction {
     }
 }
 
-/// Used memory, minus the memory that causes no eviction. The order of the reads keeps memory freed in between from counting.
+/// Used and owed memory, minus the memory that causes no eviction. The order of the reads keeps memory freed in between from counting.
 fn counted(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
     let queries = keys.store().bytes_of_queries();
     let not_counted = not_counted(env, front, keys);
     let used = memory::used_bytes();
     // The thread of a query may have allocated in between.
     let growth = keys.store().bytes_of_queries().saturating_sub(queries);
-    used.saturating_sub(not_counted + growth as u64)
+    (used + keys.index_debt_bytes).saturating_sub(not_counted + growth as u64)
 }
 
 /// Bytes of removed values that are not freed yet. They must not cause more evictions.

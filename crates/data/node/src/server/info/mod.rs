@@ -64,6 +64,11 @@ const SECTIONS: &[Section] = &[
         out.field("search_number_of_active_indexes_indexing", building);
         out.field("search_total_num_docs_in_indexes", documents);
         out.field("search_errors_indexing_failures", failures);
+        let debt = cx.node.searches.debt(cx.command.keys).unwrap_or_default();
+        out.field("search_debt_keys", debt.keys);
+        out.field("search_debt_bytes", debt.bytes);
+        out.field("search_debt_ms", debt.ms);
+        out.field("search_vectors_outside_graphs", debt.vectors);
     }),
     ("Commandstats", |out, cx| commandstats(out, &cx.node.env.counters)),
     ("Errorstats", |out, cx| errorstats(out, &cx.node.env.counters)),

@@ -27,7 +27,7 @@ impl Removal {
     /// Removes keys of these slots until the time `until`. Whether it came to the end.
     pub(super) fn step(&mut self, keys: &mut Keyspace, slots: &SlotSet, until: Awake) -> bool {
         while let Some(db) = self.dbs.last().copied() {
-            if awake_clock() >= until || keys.is_log_behind() {
+            if awake_clock() >= until || keys.is_log_behind() || keys.is_index_behind {
                 return false;
             }
             let mut found: Vec<Box<[u8]>> = Vec::new();

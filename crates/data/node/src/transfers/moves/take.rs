@@ -252,7 +252,7 @@ impl Take {
             if !self.comparison.begin_walk(keys, order.slots) || !self.has_work() {
                 break false;
             }
-            if awake_clock() >= until || keys.is_log_behind() {
+            if awake_clock() >= until || keys.is_log_behind() || keys.is_index_behind {
                 break true;
             }
             if let Some(removal) = &mut self.removal {

@@ -2,9 +2,9 @@
 
 use base::SlotSet;
 use catalog::KeyFlag;
-use search::{DEFINITIONS_MAX, Definition, Key, Schema, resolve};
-use store::Kind;
+use search::{DEFINITIONS_MAX, Definition, Key, Opened, Schema, resolve};
 use store::indexes::Indexes;
+use store::{Kind, Rng};
 use wire::effect::Effect;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
@@ -97,7 +97,11 @@ pub(super) fn create(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     {
         return Err(INDEX_EXISTS.into());
     }
-    check_rights(cx, args, &Schema::parse(&words)?, KeyFlag::Access)?;
+    let schema = Schema::parse(&words)?;
+    check_rights(cx, args, &schema, KeyFlag::Access)?;
+    if !definitions(cx).contains_key(name) {
+        check_room(cx, &schema, 0)?;
+    }
     set(cx, name, &Definition::Index(words))
 }
 
@@ -109,11 +113,29 @@ pub(super) fn alter(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         );
     }
     let (name, words) = open(cx, args, args.key(1))?;
-    set(
-        cx,
-        &name,
-        &Definition::Index(words.iter().map(Vec::as_slice).chain(args.iter_from(4)).collect()),
-    )
+    let old = Vec::from_iter(words.iter().map(Vec::as_slice));
+    let new = Vec::from_iter(old.iter().copied().chain(args.iter_from(4)));
+    check_room(cx, &Schema::parse(&new)?, Schema::parse(&old)?.field_count())?;
+    set(cx, &name, &Definition::Index(new))
+}
+
+/// Refuses the fields from `first_field` on if the present keys would take them far beyond `maxmemory`.
+/// A build never stops halfway, because its index could then answer no query.
+fn check_room(cx: &mut NodeContext<'_>, schema: &Schema, first_field: usize) -> CmdResult {
+    let room = cx.node.eviction.room_bytes(&cx.node.env, &cx.node.front, cx.command.keys);
+    let Some(room) = room.filter(|_| !cx.command.session.is_master) else { return Ok(()) };
+    let (rng, until) = (&mut Rng::new(cx.command.keys.rng().next_u64()), awake_clock().plus(SLICE));
+    let keys = &*cx.command.keys;
+    let data = (keys.store().db(keys.db()), keys.now());
+    let needed =
+        search::estimate_bytes((schema, first_field), data, rng, &|| awake_clock() >= until);
+    if needed as u64 <= room {
+        return Ok(());
+    }
+    let mib = needed.div_ceil(1 << 20);
+    Err(Stop::Error(
+        format!("OOM the index would take about {mib} MiB for the present keys, which exceeds 'maxmemory'. Raise that limit, or index fewer keys or fields").into(),
+    ))
 }
 
 /// `FT.DROPINDEX index [DD]`. For DD, a proxy asks for the keys, deletes these keys, and then drops the index.
@@ -149,8 +171,8 @@ fn delete_documents(
     only_lists: bool,
 ) -> CmdResult {
     let db = cx.command.keys.db();
-    let (serial, schema) =
-        cx.node.searches.indexes.schema(cx.command.keys.store_mut(), db, name)?;
+    let Opened { serial, schema, .. } =
+        cx.node.searches.indexes.open(cx.command.keys.store_mut(), db, name)?;
     check_rights(cx, args, &schema, KeyFlag::Delete)?;
     let mut wait = begin_wait(cx, serial, None);
     loop {

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use base::Awake;
 use catalog::KeyFlag;
 use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
-use search::{Halt, IsOver, Kind, Part, Progress, Reader, Request, Schema, Status, resolve};
+use search::{
+    Halt, IsOver, Kind, Opened, Part, Progress, Reader, Request, Schema, Status, resolve,
+};
 use store::Graveyard;
 use store::indexes::QueryMemory;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
@@ -25,16 +27,11 @@ const KEPT_VALUE_BYTES_MAX: usize = 1 << 20;
 /// Libraries compare the error of FT.INFO with these words.
 const UNKNOWN_INDEX: ErrorReply = ErrorReply::new("Unknown index name");
 
-/// The serial and the schema of an index that the user may read.
-fn open(
-    cx: &mut NodeContext<'_>,
-    args: &Args<'_>,
-    name: &[u8],
-) -> Result<(u64, Arc<Schema>), Stop> {
+/// An index that the user may read.
+fn open(cx: &mut NodeContext<'_>, args: &Args<'_>, name: &[u8]) -> Result<Opened, Stop> {
     let db = cx.command.keys.db();
-    let (serial, schema) =
-        cx.node.searches.indexes.schema(cx.command.keys.store_mut(), db, name)?;
-    check_rights(cx, args, &schema, KeyFlag::Access).map(|()| (serial, schema))
+    let index = cx.node.searches.indexes.open(cx.command.keys.store_mut(), db, name)?;
+    check_rights(cx, args, &index.schema, KeyFlag::Access).map(|()| index)
 }
 
 /// A parsed command, and the schema of the index that the command reads.
@@ -70,7 +67,7 @@ pub(super) fn run(cx: &mut NodeContext<'_>, args: &Args<'_>, kind: Kind) -> CmdR
     if kind == Kind::Info && resolve(cx.command.keys.store().db(db), request.index).is_err() {
         return Err(UNKNOWN_INDEX.into());
     }
-    let (serial, schema) = open(cx, args, request.index)?;
+    let Opened { id, serial, schema } = open(cx, args, request.index)?;
     let (query, mut wait) =
         (Query { call, request, schema }, begin_wait(cx, serial, request.timeout_ms));
     let memory = wait.memory.clone();
@@ -87,7 +84,7 @@ pub(super) fn run(cx: &mut NodeContext<'_>, args: &Args<'_>, kind: Kind) -> CmdR
     match std::mem::take(&mut wait.stage) {
         Stage::Answered(_, Some(rows)) => {
             let moment = (cx.command.keys.rng().next_u64(), cx.command.keys.now());
-            cx.node.searches.cursors.open(serial, rows, moment, &mut cx.command.reply)?;
+            cx.node.searches.cursors.open(id, rows, moment, &mut cx.command.reply)?;
         }
         Stage::Answered(reply, None) => send(cx, reply),
         _ => unreachable!("the loop ends with an answer"),
@@ -107,9 +104,10 @@ impl Query<'_> {
             Kind::Info => None,
             _ => Some(self.selection()?),
         };
-        let is_enough = match selection {
-            None => |status: &Status| status.is_current || status.scan.is_some(),
-            Some(_) => |status: &Status| status.is_current,
+        let fields = selection.as_ref().map(|selection| selection.fields_needed(&self.schema));
+        let is_enough = |status: &Status| match fields {
+            None => status.is_current || status.build.is_some(),
+            Some(fields) => status.is_current && fields <= status.index.filled_fields(),
         };
         let Some(status) = await_index(cx, request.index, wait, is_enough)? else {
             return Ok(None);
@@ -263,9 +261,9 @@ fn fitting_parts(messages: &[impl AsRef<[u8]>]) -> Result<Vec<Part>, ErrorReply>
 
 /// `FT.CURSOR READ index cursor [COUNT count]`
 pub(super) fn read_cursor(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
-    let (serial, _) = open(cx, args, args.key(2))?;
+    let index = open(cx, args, args.key(2))?.id;
     Ok(cx.node.searches.cursors.read(
-        serial,
+        index,
         &args.from(3),
         cx.command.keys.now(),
         &mut cx.command.reply,
@@ -274,8 +272,8 @@ pub(super) fn read_cursor(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResul
 
 /// `FT.CURSOR DEL index cursor`
 pub(super) fn delete_cursor(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
-    let (serial, _) = open(cx, args, args.key(2))?;
-    cx.node.searches.cursors.delete(serial, args.key(3), cx.command.keys.now())?;
+    let index = open(cx, args, args.key(2))?.id;
+    cx.node.searches.cursors.delete(index, args.key(3), cx.command.keys.now())?;
     cx.command.reply.ok();
     Ok(())
 }
