@@ -128,9 +128,17 @@ pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
             archive_place,
             reservation: migration::orders::reservation(desired, &instance.name),
             migration: migration::orders::process(desired, instance, node.id),
+            capabilities: for_nodes(desired.capabilities.common),
         })
     };
     desired.nodes_of(host).filter_map(order).chain(at_rest(desired, host)).collect()
+}
+
+/// The committed capabilities that nodes ask for. A cluster that has committed no set has either just been founded by this
+/// version, or has no search at all. So the first index of a new cluster does not depend on the moment of that commit.
+fn for_nodes(common: api::Capabilities) -> api::Capabilities {
+    let asked = api::Capabilities::from(api::Capability::UnicodeSearch);
+    if common.is_empty() || common.has(asked) { asked } else { api::Capabilities::NONE }
 }
 
 /// Leaves out the parameters with which the nodes of an older agent would not start. Proxies skip unknown parameters.

@@ -293,7 +293,7 @@ impl Indexes {
 /// Fails for an alias, and for a definition of a later version.
 fn schema_of(definition: &[u8]) -> Result<Schema> {
     match Definition::decode(definition) {
-        Definition::Index(words) => Schema::parse(&words),
-        Definition::Alias(_) => Schema::parse(&[]),
+        Definition::Index(words, rules) => Schema::parse(&words, rules),
+        Definition::Alias(_) => Err(crate::error("an alias has no schema")),
     }
 }

@@ -5,6 +5,7 @@ use wire::resp::reply::{Protocol, ReplyWriter};
 use crate::indexes::{Resolved, Status};
 use crate::part::{Part, Row};
 use crate::schema::{EF_RUNTIME_MIN, Field, FieldKind, METRICS, NUMBER_TYPES, Schema};
+use crate::text::{Language, TextRules};
 use crate::value::{Fields, Value};
 
 /// The failed documents that are named.
@@ -138,11 +139,14 @@ pub(crate) fn write(
     failed.truncate(FAILURES_SHOWN);
     let (key, reason) = failed.first().copied().unwrap_or((b"N/A", b"N/A"));
     let (failures, unread) = (sum("failures") as usize, sum("unread"));
-    let definition = vec![
+    let mut definition = vec![
         ("key_type", text(if schema.is_json { "JSON" } else { "HASH" })),
         ("prefixes", texts(&schema.prefixes)),
-        ("default_score", Item::Float(schema.score)),
     ];
+    definition.extend(schema.filter.as_ref().map(|filter| ("filter", Item::Text(filter))));
+    let language = Some(schema.language).filter(|language| *language != Language::ENGLISH);
+    definition.extend(language.map(|language| ("default_language", text(language.name))));
+    definition.push(("default_score", Item::Float(schema.score)));
     let errors = vec![
         ("indexing failures", Item::Count(failures)),
         ("last indexing error", Item::Text(reason)),
@@ -164,6 +168,7 @@ pub(crate) fn write(
         ("percent_indexed", Item::Float(1.0 - unread / (sum("read") + unread).max(1.0))),
         ("vectors_outside_graph", Item::Count(sum("unlinked") as usize)),
         ("Index Errors", Item::Map(errors)),
+        ("text_rules", text(if schema.rules == TextRules::Unicode { "unicode" } else { "ascii" })),
         ("failed_documents", Item::List(failed.collect())),
     ];
     pairs.extend(schema.stop_words.as_ref().map(|words| ("stopwords_list", texts(words))));

@@ -42,6 +42,7 @@ pub use reader::{Progress, Reader};
 pub use reply::finish;
 pub use request::{Kind, Request};
 pub use schema::{Definition, Schema};
+pub use text::TextRules;
 
 /// The most indexes and aliases of a database. Each write compares its key with all their prefixes.
 pub const DEFINITIONS_MAX: usize = 1024;

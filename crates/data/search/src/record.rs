@@ -53,6 +53,18 @@ impl<'r> Record<'r> {
         }
     }
 
+    /// Whether the record satisfies the FILTER of the schema. A filter that fails, as on a value of another type, is not satisfied.
+    pub(crate) fn passes(self, schema: &Schema, key: &[u8]) -> bool {
+        let Some(filter) = schema.filter() else { return true };
+        let mut row = Fields::default();
+        for name in filter.properties() {
+            let identifier = schema.position(name).map_or(name, |at| &schema.fields[at].identifier);
+            let text = if name == b"__key" { Some(key.to_vec()) } else { self.text(identifier) };
+            row.set(&name.into(), text.map_or(Value::Null, Value::Text));
+        }
+        filter.holds_for(&row)
+    }
+
     /// The error is the reason why the document stays out of the index.
     pub(crate) fn content(self, field: &Field) -> Result<Content<'r>, String> {
         let content = match self {

@@ -5,7 +5,8 @@ use std::ops::Range;
 use crate::aggregate::Pipeline;
 use crate::index::{Order, Selection};
 use crate::query::{self, Context, Node, Query};
-use crate::schema::{FieldKind, Flag, Schema, parse_language};
+use crate::schema::{FieldKind, Flag, Schema};
+use crate::text::Language;
 use crate::words::Words;
 use crate::{ROWS_MAX, Result, error, not_built, shown};
 
@@ -146,7 +147,7 @@ impl<'a> Request<'a> {
             self.other_scorer =
                 Some(words.word("SCORER")?).filter(|it| !it.eq_ignore_ascii_case(b"BM25STD"));
         } else if words.eat("LANGUAGE") {
-            parse_language(words)?;
+            self.context.language = Some(Language::parse(words)?);
         } else if words.eat("VERBATIM") {
             self.context.is_verbatim = true;
         } else if words.eat("NOSTOPWORDS") {

@@ -7,8 +7,10 @@ use std::collections::BTreeSet;
 use json::Path;
 use wire::varint::{join_words, words};
 
+use crate::aggregate::Expression;
+use crate::text::{self, Language, TextRules};
 use crate::words::Words;
-use crate::{Result, error, not_built, shown, text};
+use crate::{Result, error, not_built, shown};
 
 const FIELDS_MAX: usize = 1024;
 /// Lua passes about twice as many words, which the script for replicas of Redis needs.
@@ -19,17 +21,24 @@ pub(crate) const EFFORT_MAX: usize = 100_000;
 /// Libraries write the default of Redis, 10, into their schemas. With that effort a search misses a quarter of the neighbours.
 pub(crate) const EF_RUNTIME_MIN: usize = 80;
 
+/// The first word of a stored index says its rules. Redis and Pollux 0.5.0 take both spellings for the same command.
+const CREATE_ASCII: &[u8] = b"FT.CREATE";
+const CREATE_UNICODE: &[u8] = b"ft.create";
+
 /// A stored definition.
 #[derive(Debug)]
 pub enum Definition<'d> {
-    Index(Vec<&'d [u8]>),
+    /// The words after the name.
+    Index(Vec<&'d [u8]>, TextRules),
     /// The name of an index.
     Alias(&'d [u8]),
 }
 
 impl<'d> Definition<'d> {
     pub fn decode(bytes: &'d [u8]) -> Definition<'d> {
-        let index = || Definition::Index(words(bytes).skip(2).collect());
+        let is_unicode = words(bytes).next() == Some(CREATE_UNICODE);
+        let rules = if is_unicode { TextRules::Unicode } else { TextRules::Ascii };
+        let index = || Definition::Index(words(bytes).skip(2).collect(), rules);
         Definition::alias_target(bytes).map_or_else(index, Definition::Alias)
     }
 
@@ -44,7 +53,8 @@ impl<'d> Definition<'d> {
             return Err(error("the name of an index must not be empty, or have a zero byte"));
         }
         let (command, rest): (&[u8], _) = match self {
-            Definition::Index(words) => (b"FT.CREATE", words.as_slice()),
+            Definition::Index(words, TextRules::Ascii) => (CREATE_ASCII, words.as_slice()),
+            Definition::Index(words, TextRules::Unicode) => (CREATE_UNICODE, words.as_slice()),
             Definition::Alias(index) => (b"FT.ALIASADD", std::slice::from_ref(index)),
         };
         let bytes = name.len() + rest.iter().map(|word| word.len()).sum::<usize>();
@@ -54,8 +64,8 @@ impl<'d> Definition<'d> {
                 "a definition has at most {WORDS_MAX} words and {kib} KiB"
             )));
         }
-        if let Definition::Index(words) = self {
-            Schema::parse(words)?;
+        if let Definition::Index(words, rules) = self {
+            Schema::parse(words, *rules)?;
         }
         Ok(join_words([command, name].into_iter().chain(rest.iter().copied())))
     }
@@ -68,6 +78,10 @@ pub struct Schema {
     pub prefixes: Vec<Vec<u8>>,
     /// The factor of all scores.
     pub(crate) score: f64,
+    pub(crate) rules: TextRules,
+    pub(crate) language: Language,
+    /// An expression that a document must satisfy.
+    pub(crate) filter: Option<Vec<u8>>,
     /// `None`: the default words.
     pub(crate) stop_words: Option<BTreeSet<Vec<u8>>>,
     /// FT.CREATE options that only save memory in Redis.
@@ -165,13 +179,28 @@ pub(crate) const METRICS: [(&str, Metric); 3] =
 
 impl Schema {
     /// `words` follow the name of the index.
-    pub fn parse(words: &[&[u8]]) -> Result<Schema> {
+    pub fn parse(words: &[&[u8]], rules: TextRules) -> Result<Schema> {
         let mut words = Words(words);
-        let (prefixes, options, fields) = Default::default();
-        let mut schema =
-            Schema { is_json: false, prefixes, score: 1.0, stop_words: None, options, fields };
+        let (prefixes, filter, stop_words, options, fields) = Default::default();
+        let (is_json, score, language) = (false, 1.0, Language::ENGLISH);
+        let mut schema = Schema {
+            is_json,
+            prefixes,
+            score,
+            rules,
+            language,
+            filter,
+            stop_words,
+            options,
+            fields,
+        };
         while !words.eat("SCHEMA") {
             schema.parse_option(&mut words)?;
+        }
+        if rules == TextRules::Ascii && (schema.language != language || schema.filter.is_some()) {
+            return Err(error(
+                "LANGUAGE and FILTER need Pollux 0.6.0 in all processes. Finish the open upgrade first",
+            ));
         }
         if schema.prefixes.is_empty() {
             schema.prefixes.push(Vec::new());
@@ -195,7 +224,7 @@ impl Schema {
     fn parse_option(&mut self, words: &mut Words<'_, '_>) -> Result<()> {
         const SAVINGS: [&str; 5] = ["NOOFFSETS", "NOHL", "NOFIELDS", "NOFREQS", "MAXTEXTFIELDS"];
         words.refuse(
-            "FILTER LANGUAGE_FIELD SCORE_FIELD PAYLOAD_FIELD TEMPORARY SKIPINITIALSCAN INDEXALL",
+            "LANGUAGE_FIELD SCORE_FIELD PAYLOAD_FIELD TEMPORARY SKIPINITIALSCAN INDEXALL",
         )?;
         if words.eat("ON") {
             let is_json = words.choice(&[("HASH", false), ("JSON", true)]);
@@ -206,10 +235,12 @@ impl Schema {
             self.score = words.float("SCORE", 0.0..=1.0)?;
         } else if words.eat("STOPWORDS") {
             let list = words.list("STOPWORDS")?;
-            self.stop_words =
-                Some(list.iter().map(|word| text::lowercase(word).into_owned()).collect());
+            self.stop_words = Some(list.iter().map(|word| self.rules.fold(word)).collect());
         } else if words.eat("LANGUAGE") {
-            parse_language(words)?;
+            self.language = Language::parse(words)?;
+        } else if words.eat("FILTER") {
+            let filter = words.word("FILTER")?;
+            self.filter = Expression::parse(filter).map(|_| Some(filter.to_vec()))?;
         } else if let Some(option) = SAVINGS.into_iter().find(|it| words.eat(it)) {
             self.options.push(option);
         } else if words.is_empty() {
@@ -223,7 +254,17 @@ impl Schema {
     /// Whether this schema is `older` with further fields, as FT.ALTER makes it.
     pub(crate) fn extends(&self, older: &Schema) -> bool {
         let without_fields = |schema: &Schema| Schema { fields: Vec::new(), ..schema.clone() };
-        self.fields.starts_with(&older.fields) && without_fields(self) == without_fields(older)
+        let Some(added) = self.fields.strip_prefix(&older.fields[..]) else { return false };
+        // A new name may give the filter another meaning.
+        let filtered = self.filter().map(|filter| filter.properties()).unwrap_or_default();
+        without_fields(self) == without_fields(older)
+            && added.iter().all(|it| !filtered.contains(&&it.name[..]))
+    }
+
+    pub(crate) fn filter(&self) -> Option<Expression<'_>> {
+        self.filter
+            .as_ref()
+            .map(|text| Expression::parse(text).expect("the schema has parsed its filter"))
     }
 
     pub fn field_count(&self) -> usize {
@@ -241,13 +282,6 @@ impl Schema {
     pub(crate) fn is_stop_word(&self, word: &[u8]) -> bool {
         self.stop_words.as_ref().map_or_else(|| text::is_stop_word(word), |own| own.contains(word))
     }
-}
-
-pub(crate) fn parse_language(words: &mut Words<'_, '_>) -> Result<()> {
-    if words.eat("english") {
-        return Ok(());
-    }
-    Err(not_built(format_args!("the language `{}`", shown(words.word("LANGUAGE")?))))
 }
 
 impl Field {

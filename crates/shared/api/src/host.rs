@@ -568,6 +568,9 @@ pub struct NodeOrder {
     /// The process of the migration runs beside this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migration: Option<Box<crate::MigrationOrder>>,
+    /// The features without a parameter that the node may use.
+    #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
+    pub capabilities: Capabilities,
 }
 
 impl NodeOrder {
@@ -597,6 +600,7 @@ impl NodeOrder {
             seed: None,
             global: None,
             archive_place: None,
+            capabilities: Capabilities::NONE,
             reservation: None,
             migration: None,
         }

@@ -137,6 +137,9 @@ capabilities! {
     Patches = "patches", [Agent, Node];
     /// The values `allkeys-lrfu` and `volatile-lrfu` of `maxmemory-policy`.
     Lrfu = "lrfu", [Agent, Node, Proxy];
+    /// New indexes have the text rules of Unicode, and may have a language and a filter. Shards group the rows of an aggregation,
+    /// and cursors hold positions.
+    UnicodeSearch = "unicode-search", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

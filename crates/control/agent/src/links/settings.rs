@@ -71,6 +71,7 @@ impl Settings {
                 endpoint: order.endpoint,
                 remote_nodes: order.remote_nodes.clone(),
                 reservation: order.reservation.as_deref().cloned(),
+                capabilities: order.capabilities,
             };
             let told = serde_json::to_string(&told).expect("plain data always has a JSON form");
             self.problem = match link.order(Verb::Settings, &[&told]).await {
@@ -128,6 +129,7 @@ fn has_same_settings(said: &NodeOrder, order: &NodeOrder) -> bool {
         && said.users == order.users
         && said.remote_nodes == order.remote_nodes
         && said.reservation == order.reservation
+        && said.capabilities == order.capabilities
         && knows_endpoint(said, order)
 }
 

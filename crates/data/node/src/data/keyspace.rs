@@ -161,6 +161,8 @@ pub struct Keyspace {
     pub(crate) takes_filters: bool,
     /// The same for the definitions of indexes.
     pub(crate) takes_indexes: bool,
+    /// All processes have [`protocol::Capability::UnicodeSearch`], or this node is alone.
+    pub(crate) has_unicode_search: bool,
     /// Of the running command.
     removed: removed::Removed,
 }
@@ -215,6 +217,7 @@ impl Keyspace {
             takes_json: true,
             takes_filters: true,
             takes_indexes: true,
+            has_unicode_search: true,
             removed: removed::Removed::default(),
         }
     }

@@ -517,7 +517,7 @@ fn the_logged_forms_of_search_commands_are_played() {
         "HSET a:1 t x u y",
         "HSET b:1 t x",
         "MULTI",
-        "FT._CREATEIFNX odd FILTER @t>1 SCHEMA t TAG",
+        "FT._CREATEIFNX odd SCORE_FIELD rank SCHEMA t TAG",
         "_FT._ALTERIFNX i SCHEMA ADD u TAG",
         "FT.SYNUPDATE i g x y",
         "FT._ALIASADDIFNX name i",

@@ -14,7 +14,7 @@ use crate::{Result, error, not_built, shown};
 const OPERANDS_MAX: usize = 512;
 
 #[derive(Debug)]
-pub(super) enum Expression<'a> {
+pub(crate) enum Expression<'a> {
     Constant(Value),
     Property(&'a [u8]),
     Not(Box<Expression<'a>>),
@@ -23,7 +23,7 @@ pub(super) enum Expression<'a> {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Operator {
+pub(crate) enum Operator {
     Or,
     And,
     Compare(fn(Ordering) -> bool),
@@ -140,13 +140,13 @@ impl<'a> Parser<'a> {
 }
 
 impl<'a> Expression<'a> {
-    pub(super) fn parse(text: &'a [u8]) -> Result<Expression<'a>> {
+    pub(crate) fn parse(text: &'a [u8]) -> Result<Expression<'a>> {
         let mut parser = Parser { rest: text, operands: 0 };
         let expression = parser.binary(0)?;
         if parser.rest.trim_ascii().is_empty() { Ok(expression) } else { parser.syntax_error() }
     }
 
-    pub(super) fn properties(&self) -> Vec<&'a [u8]> {
+    pub(crate) fn properties(&self) -> Vec<&'a [u8]> {
         match self {
             Expression::Constant(_) => Vec::new(),
             Expression::Property(name) => vec![name],
@@ -158,6 +158,11 @@ impl<'a> Expression<'a> {
                 arguments.iter().flat_map(Expression::properties).collect()
             }
         }
+    }
+
+    /// For the FILTER of an index. An error counts as false.
+    pub(crate) fn holds_for(&self, row: &Fields) -> bool {
+        self.holds(row, &mut Allowance { is_over: &|| false, bytes: 0, work: 0 }) == Ok(true)
     }
 
     pub(super) fn holds(&self, row: &Fields, allowance: &mut Allowance<'_>) -> Result<bool> {

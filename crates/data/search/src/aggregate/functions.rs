@@ -17,7 +17,7 @@ const DAY_SECONDS: i64 = 86_400;
 const TIME_FORMAT_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
-pub(super) struct Function {
+pub(crate) struct Function {
     pub(super) name: &'static str,
     pub(super) arguments: RangeInclusive<usize>,
     pub(super) call: fn(&[Value]) -> Result<Value>,

@@ -7,7 +7,7 @@ mod reduce;
 use std::collections::HashMap;
 use std::ops::Range;
 
-use expression::Expression;
+pub(crate) use expression::Expression;
 use reduce::Reducer;
 use store::Temporary;
 

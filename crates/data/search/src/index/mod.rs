@@ -125,7 +125,7 @@ fn place<T: Default>(by_id: &mut Vec<T>, id: Id) -> &mut T {
 impl Index {
     pub(crate) fn new(schema: Arc<Schema>) -> Index {
         Index {
-            columns: schema.fields.iter().map(Column::new).collect(),
+            columns: schema.fields.iter().map(|field| Column::new(&schema, field)).collect(),
             filled_fields: schema.fields.len(),
             unfilled: RoaringBitmap::new(),
             schema,
@@ -144,7 +144,9 @@ impl Index {
     /// Adds the columns of a schema that [extends](Schema::extends) the present schema. The other columns stay.
     pub(crate) fn extend(&mut self, schema: Arc<Schema>) {
         self.filled_fields = self.filled_fields();
-        self.columns.extend(schema.fields[self.columns.len()..].iter().map(Column::new));
+        self.columns.extend(
+            schema.fields[self.columns.len()..].iter().map(|field| Column::new(&schema, field)),
+        );
         if self.filled_fields < self.columns.len() {
             self.unfilled.insert_range(
                 0..self.documents.iter().next_back().map_or(0, |(id, _)| id as Id + 1),
@@ -365,10 +367,12 @@ impl Index {
 }
 
 impl Column {
-    fn new(field: &Field) -> Column {
+    fn new(schema: &Schema, field: &Field) -> Column {
         let values = match field.kind {
-            FieldKind::Tag { .. } => Values::Terms(Terms::new(false)),
-            FieldKind::Text { .. } => Values::Terms(Terms::new(!field.has(Flag::NoStem))),
+            FieldKind::Tag { .. } => Values::Terms(Terms::new(None)),
+            FieldKind::Text { .. } => {
+                Values::Terms(Terms::new((!field.has(Flag::NoStem)).then_some(schema.language)))
+            }
             FieldKind::Numeric => Values::Numbers(Numbers::new(1)),
             FieldKind::Geo => Values::Numbers(Numbers::new(2)),
             FieldKind::Vector(spec) => Values::Vectors(Vectors::new(spec)),

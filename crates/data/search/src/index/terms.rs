@@ -17,7 +17,7 @@ use super::postings::Postings;
 use super::{Id, place};
 use crate::query::Pattern;
 use crate::schema::{Field, FieldKind, Flag, Schema};
-use crate::text;
+use crate::text::{self, Language};
 
 pub(super) type TermId = u32;
 
@@ -33,8 +33,10 @@ pub(super) struct Terms {
     /// Unlike a hash table, this cache is bounded and never rehashes.
     recent: Vec<[TermId; 2]>,
     hasher: RandomState,
-    /// The terms that differ from their stems. `None`: the field has no stems.
-    by_stem: Option<BTreeSet<(Vec<u8>, TermId)>>,
+    /// `None`: the field has no stems.
+    language: Option<Language>,
+    /// The terms that differ from their stems.
+    by_stem: BTreeSet<(Vec<u8>, TermId)>,
     /// By document.
     sequences: Vec<Box<[TermId]>>,
     /// Of texts, sequences and sets of documents, about.
@@ -48,10 +50,18 @@ struct Term {
 }
 
 impl Terms {
-    pub(super) fn new(has_stems: bool) -> Terms {
-        let (by_text, terms, hasher, sequences) = Default::default();
-        let (recent, by_stem) = (vec![[GAP; 2]], has_stems.then(BTreeSet::new));
-        Terms { by_text, terms, recent, hasher, by_stem, sequences, bytes: 0 }
+    pub(super) fn new(language: Option<Language>) -> Terms {
+        let (by_text, terms, hasher, by_stem, sequences) = Default::default();
+        Terms {
+            by_text,
+            terms,
+            recent: vec![[GAP; 2]],
+            hasher,
+            language,
+            by_stem,
+            sequences,
+            bytes: 0,
+        }
     }
 
     /// Replaces the terms of a document.
@@ -80,9 +90,11 @@ impl Terms {
             if text.is_empty() && field.has(Flag::IndexEmpty) {
                 sequence.push(self.term_for(b"", id));
             }
-            for word in text::words(text).filter(|word| !schema.is_stop_word(word)) {
-                sequence.push(self.term_for(&word, id));
-            }
+            schema.rules.words(text, |word| {
+                if !schema.is_stop_word(word.text) {
+                    sequence.push(self.term_for(word.text, id));
+                }
+            });
         }
         // In a loop of their own, the cache misses of these sets overlap.
         for term in sequence.iter().filter(|term| **term != GAP) {
@@ -112,9 +124,7 @@ impl Terms {
         let text = Arc::<[u8]>::from(text);
         let term =
             self.terms.insert(Term { text: text.clone(), documents: Postings::One(id) }) as TermId;
-        self.by_stem
-            .iter_mut()
-            .for_each(|stems| stems.extend(text::stem(&text).map(|stem| (stem, term))));
+        self.by_stem.extend(self.stem(&text).map(|stem| (stem, term)));
         self.bytes += text.len();
         self.by_text.insert(text, term);
         term
@@ -148,12 +158,14 @@ impl Terms {
         }
         let Term { text, .. } = self.terms.remove(term as usize);
         self.by_text.remove(&text);
-        if let Some((stems, stem)) =
-            self.by_stem.as_mut().and_then(|stems| Some((stems, text::stem(&text)?)))
-        {
-            stems.remove(&(stem, term));
+        if let Some(stem) = self.stem(&text) {
+            self.by_stem.remove(&(stem, term));
         }
         self.bytes -= text.len();
+    }
+
+    fn stem(&self, word: &[u8]) -> Option<Vec<u8>> {
+        self.language?.stem(word)
     }
 
     pub(super) fn sequence(&self, id: Id) -> &[TermId] {
@@ -174,13 +186,13 @@ impl Terms {
     ) -> Result<Vec<TermId>, Halt> {
         let mut found = Vec::new();
         budget.spend(64)?;
-        match (pattern, &self.by_stem) {
-            (Pattern::Stemmed(word), Some(stems)) => {
-                let stem = text::stem(word).unwrap_or_else(|| word.clone());
-                found.extend([word, &stem].into_iter().filter_map(|it| self.by_text.get(&it[..])));
-                found.extend(stems.range((stem.clone(), 0)..=(stem, GAP)).map(|(_, term)| *term));
+        match pattern {
+            Pattern::Stemmed { word, stem } if self.language.is_some() => {
+                found.extend([word, stem].into_iter().filter_map(|it| self.by_text.get(&it[..])));
+                let with_stem = self.by_stem.range((stem.clone(), 0)..=(stem.clone(), GAP));
+                found.extend(with_stem.map(|(_, term)| *term));
             }
-            (Pattern::Exact(word) | Pattern::Stemmed(word), _) => {
+            Pattern::Exact(word) | Pattern::Stemmed { word, .. } => {
                 found.extend(self.by_text.get(&word[..]))
             }
             _ => {
@@ -230,7 +242,7 @@ impl Terms {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let stems = self.by_stem.as_ref().map_or(0, BTreeSet::len) * 64;
+        let stems = self.by_stem.len() * 64;
         let terms = self.terms.capacity() * size_of::<Term>()
             + self.by_text.len() * 56
             + size_of_val(&self.recent[..]);

@@ -87,7 +87,9 @@ pub fn estimate_bytes(
     while samples < SAMPLES_MAX && (samples < SAMPLES_MIN || !is_over()) {
         let Some(entry) = db.random(rng) else { return 0 };
         samples += 1;
-        let record = Record::of(entry, schema, now).filter(|_| schema.covers(entry.key()));
+        let key = entry.key();
+        let record = Record::of(entry, schema, now)
+            .filter(|(it, _)| schema.covers(key) && it.passes(schema, key));
         let Some((record, _)) = record else { continue };
         bytes += if first_field == 0 { DOCUMENT_BYTES + entry.key().len() } else { 0 };
         for field in &schema.fields[first_field..] {

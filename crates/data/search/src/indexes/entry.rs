@@ -114,6 +114,7 @@ impl Entry {
         let mut read = |index: &mut Index, shard: &Shard<'_>, key: Key, first_field: usize| {
             let entry = shard.store.db(db).get(&key).filter(|_| !key.starts_with(shard.hidden));
             let record = entry.and_then(|entry| Record::of(entry, schema, shard.now));
+            let record = record.filter(|(record, _)| record.passes(schema, &key));
             let slot = shard.store.grouping().slot_of(&key);
             index.update(key, slot, record, first_field);
             reads += 1;

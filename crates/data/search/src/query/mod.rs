@@ -4,7 +4,7 @@ mod parse;
 
 use std::ops::Bound;
 
-use crate::text;
+use crate::text::TextRules;
 use crate::value::Name;
 pub(crate) use parse::{Context, parse};
 
@@ -78,16 +78,42 @@ pub(crate) struct TextTerm {
 pub(crate) enum Pattern {
     Exact(Vec<u8>),
     /// The word, and all words with the same stem.
-    Stemmed(Vec<u8>),
+    Stemmed {
+        word: Vec<u8>,
+        stem: Vec<u8>,
+    },
     Prefix(Vec<u8>),
     Glob(Vec<u8>),
     Similar {
         word: Vec<u8>,
         edits: usize,
+        rules: TextRules,
     },
 }
 
+fn escaped(word: &[u8], special: &[u8]) -> Vec<u8> {
+    let escape = |byte: &u8| special.contains(byte).then_some(b'\\').into_iter().chain([*byte]);
+    word.iter().flat_map(escape).collect()
+}
+
 impl Pattern {
+    /// A glob of a query has no classes in brackets.
+    fn of_glob(glob: &[u8]) -> Pattern {
+        Pattern::Glob(escaped(glob, b"["))
+    }
+
+    /// `stars`: whether any text may stand before and after the word.
+    fn of_word(word: Vec<u8>, stars: [bool; 2]) -> Pattern {
+        match stars {
+            [false, false] => Pattern::Exact(word),
+            [false, true] => Pattern::Prefix(word),
+            [true, is_open_after] => {
+                let end: &[u8] = if is_open_after { b"*" } else { b"" };
+                Pattern::Glob([b"*", &escaped(&word, b"*?[\\")[..], end].concat())
+            }
+        }
+    }
+
     /// The beginning of all words that match.
     pub(crate) fn prefix(&self) -> &[u8] {
         match self {
@@ -95,17 +121,17 @@ impl Pattern {
             Pattern::Glob(glob) => {
                 glob.split(|byte| b"*?\\".contains(byte)).next().unwrap_or_default()
             }
-            Pattern::Stemmed(_) | Pattern::Similar { .. } => &[],
+            Pattern::Stemmed { .. } | Pattern::Similar { .. } => &[],
         }
     }
 
     /// Whether a word that begins with [`Pattern::prefix`] matches. Stems are found by a table instead.
     pub(crate) fn matches(&self, term: &[u8]) -> bool {
         match self {
-            Pattern::Exact(word) | Pattern::Stemmed(word) => word == term,
+            Pattern::Exact(word) | Pattern::Stemmed { word, .. } => word == term,
             Pattern::Prefix(_) => true,
             Pattern::Glob(glob) => base::glob::matches(glob, term, false),
-            Pattern::Similar { word, edits } => text::is_similar(word, term, *edits),
+            Pattern::Similar { word, edits, rules } => rules.is_similar(word, term, *edits),
         }
     }
 }

@@ -14,7 +14,7 @@ use base::number::parse_double;
 use super::{Nearest, Node, Pattern, Probe, Query, TextTerm};
 use crate::index::space;
 use crate::schema::{EFFORT_MAX, FieldKind, Flag, Schema};
-use crate::text::{self, is_separator, take_until};
+use crate::text::{self, Language, is_separator, take_until};
 use crate::words::{Words, count_of, float_of};
 use crate::{ROWS_MAX, Result, error, not_built, shown};
 
@@ -38,6 +38,8 @@ pub(crate) struct Context<'a> {
     /// Words are not stemmed.
     pub(crate) is_verbatim: bool,
     pub(crate) keeps_stop_words: bool,
+    /// `None`: that of the index.
+    pub(crate) language: Option<Language>,
     /// INFIELDS. Empty: all text fields.
     pub(crate) text_fields: &'a [&'a [u8]],
 }
@@ -289,34 +291,76 @@ impl<'q> Parser<'q> {
     }
 
     fn term(&mut self) -> Parsed {
-        let is_kept =
-            |word: &[u8]| self.context.keeps_stop_words || !self.schema.is_stop_word(word);
-        let words = if self.eat("\"\"") || self.eat("''") {
+        let rules = self.schema.rules;
+        let phrases = if self.eat("\"\"") || self.eat("''") {
             if !self.fields.iter().any(|at| self.schema.fields[*at].has(Flag::IndexEmpty)) {
                 return Err(error(NEEDS_INDEXEMPTY));
             }
-            vec![Pattern::Exact(Vec::new())]
+            vec![vec![Pattern::Exact(Vec::new())]]
         } else if self.eat("\"") {
-            let words = text::words(self.quoted(b'"')?).filter(|word| is_kept(word));
-            words.map(|word| Pattern::Exact(word.into_owned())).collect()
+            let mut words = Vec::new();
+            rules.words(self.quoted(b'"')?, |word| words.push(word.text.to_vec()));
+            vec![words.into_iter().filter(|word| self.is_kept(word)).map(Pattern::Exact).collect()]
         } else if self.eat("%") {
             let edits = 1 + usize::from(self.eat("%")) + usize::from(self.eat("%"));
-            let word = text::lowercase(&self.word_or_parameter()?).into_owned();
+            let chunk = self.word_or_parameter()?;
             self.expect(&"%".repeat(edits))?;
-            vec![Pattern::Similar { word, edits }]
+            self.phrases(&chunk, |word, _| Some(Pattern::Similar { word, edits, rules }))
+        } else if let Some(glob) = self.glob()? {
+            vec![vec![Pattern::of_glob(&rules.fold(glob))]]
         } else {
-            let read = |parser: &mut Self| parser.word_or_parameter();
-            match self.pattern(false, read)? {
-                Pattern::Exact(word) if !is_kept(&word) => Vec::new(),
-                Pattern::Exact(word) if !self.context.is_verbatim => vec![Pattern::Stemmed(word)],
-                pattern => vec![pattern],
-            }
+            let (chunk, [is_open_before, is_open_after]) =
+                self.with_stars(Self::word_or_parameter)?;
+            self.phrases(&chunk, |word, [is_first, is_last]| {
+                match Pattern::of_word(word, [is_first && is_open_before, is_last && is_open_after])
+                {
+                    Pattern::Exact(word) if !self.is_kept(&word) => None,
+                    Pattern::Exact(word) if !self.context.is_verbatim => {
+                        let stem =
+                            self.context.language.unwrap_or(self.schema.language).stem(&word);
+                        Some(Pattern::Stemmed { stem: stem.unwrap_or_else(|| word.clone()), word })
+                    }
+                    pattern => Some(pattern),
+                }
+            })
         };
-        self.text_fields += self.fields.len() * words.len();
+        self.text_fields += self.fields.len() * phrases.iter().map(Vec::len).sum::<usize>();
         if self.text_fields > TEXT_FIELDS_MAX {
             return Err(error("the query has too many words"));
         }
-        Ok((!words.is_empty()).then(|| Node::Text(TextTerm { fields: self.fields.clone(), words })))
+        let term = |words: Vec<Pattern>| {
+            (!words.is_empty()).then(|| Node::Text(TextTerm { fields: self.fields.clone(), words }))
+        };
+        Ok(join(phrases.into_iter().map(term).collect(), Node::And))
+    }
+
+    fn is_kept(&self, word: &[u8]) -> bool {
+        self.context.keeps_stop_words || !self.schema.is_stop_word(word)
+    }
+
+    /// The words of a chunk. Joined words form an exact phrase, and each other word becomes a phrase of its own.
+    /// `pattern` gets such a word, with whether the word is the first and the last of the chunk.
+    fn phrases(
+        &self,
+        chunk: &[u8],
+        pattern: impl Fn(Vec<u8>, [bool; 2]) -> Option<Pattern>,
+    ) -> Vec<Vec<Pattern>> {
+        let mut phrases = Vec::<Vec<Vec<u8>>>::new();
+        self.schema.rules.split(chunk, &mut |word| match phrases
+            .last_mut()
+            .filter(|_| word.is_joined)
+        {
+            Some(phrase) => phrase.push(word.text.to_vec()),
+            None => phrases.push(vec![word.text.to_vec()]),
+        });
+        // An empty parameter asks for the empty text.
+        phrases.extend(chunk.is_empty().then(|| vec![Vec::new()]));
+        let last = phrases.len().saturating_sub(1);
+        let of_phrase = |(at, mut words): (usize, Vec<Vec<u8>>)| match words.len() {
+            1 => Vec::from_iter(pattern(words.remove(0), [at == 0, at == last])),
+            _ => words.into_iter().filter(|word| self.is_kept(word)).map(Pattern::Exact).collect(),
+        };
+        phrases.into_iter().enumerate().map(of_phrase).collect()
     }
 
     fn word_or_parameter(&mut self) -> Result<Cow<'q, [u8]>> {
@@ -332,34 +376,19 @@ impl<'q> Parser<'q> {
         if self.rest.split_off_first().is_some() { Ok(inside) } else { self.syntax_error() }
     }
 
-    /// `w'glob'`, or the word that `read` takes, with an optional `*` on each side.
-    fn pattern(
+    /// `w'glob'`, if that follows.
+    fn glob(&mut self) -> Result<Option<&'q [u8]>> {
+        self.eat("w'").then(|| self.quoted(b'\'').and_then(|glob| self.resolve(glob))).transpose()
+    }
+
+    /// The word that `read` takes, and whether a `*` stands before and after that word.
+    fn with_stars(
         &mut self,
-        keeps_case: bool,
         read: fn(&mut Self) -> Result<Cow<'q, [u8]>>,
-    ) -> Result<Pattern> {
-        let folded = |word: &[u8]| {
-            if keeps_case { word.to_vec() } else { text::lowercase(word).into_owned() }
-        };
-        let escaped = |word: &[u8], special: &'static [u8]| {
-            let escape =
-                |byte: u8| special.contains(&byte).then_some(b'\\').into_iter().chain([byte]);
-            folded(word).into_iter().flat_map(escape).collect::<Vec<u8>>()
-        };
-        if self.eat("w'") {
-            let glob = self.quoted(b'\'').and_then(|glob| self.resolve(glob))?;
-            return Ok(Pattern::Glob(escaped(glob, b"[")));
-        }
+    ) -> Result<(Cow<'q, [u8]>, [bool; 2])> {
         let (is_open_before, word) = (self.eat("*"), read(self)?);
         let is_open_after = self.rest.strip_prefix(b"*").map(|rest| self.rest = rest).is_some();
-        Ok(match (is_open_before, is_open_after) {
-            (false, false) => Pattern::Exact(folded(&word)),
-            (false, true) => Pattern::Prefix(folded(&word)),
-            (true, _) => {
-                let end: &[u8] = if is_open_after { b"*" } else { b"" };
-                Pattern::Glob([b"*", &escaped(&word, b"*?[\\")[..], end].concat())
-            }
-        })
+        Ok((word, [is_open_before, is_open_after]))
     }
 
     /// The position of a field in the schema.
@@ -446,8 +475,17 @@ impl<'q> Parser<'q> {
     fn tags(&mut self, field: usize) -> Result<Node> {
         self.check_kind(field, "TAG")?;
         let (definition, mut patterns) = (&self.schema.fields[field], Vec::new());
+        let folded = |tag: &[u8]| match definition.has(Flag::CaseSensitive) {
+            true => tag.to_vec(),
+            false => text::lowercase(tag).into_owned(),
+        };
         loop {
-            let pattern = self.pattern(definition.has(Flag::CaseSensitive), Self::tag)?;
+            let pattern = match self.glob()? {
+                Some(glob) => Pattern::of_glob(&folded(glob)),
+                None => self
+                    .with_stars(Self::tag)
+                    .map(|(tag, stars)| Pattern::of_word(folded(&tag), stars))?,
+            };
             if matches!(&pattern, Pattern::Exact(tag) if tag.is_empty())
                 && !definition.has(Flag::IndexEmpty)
             {

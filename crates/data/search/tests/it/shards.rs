@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use base::{Slot, SlotSet, UnixMs};
 use search::{
-    Definition, Index, Indexes, Kind, Part, Progress, Reader, Request, Selection, Shard, resolve,
+    Definition, Index, Indexes, Kind, Part, Progress, Reader, Request, Selection, Shard, TextRules,
+    resolve,
 };
 use store::{Graveyard, Rng, Store};
 use wire::effect::Effect;
@@ -52,8 +53,12 @@ impl Member {
 impl Shards {
     /// `definition`: the words of FT.CREATE after the name.
     pub(crate) fn new(count: usize, definition: &str) -> Shards {
+        Shards::with_rules(count, definition, TextRules::Unicode)
+    }
+
+    pub(crate) fn with_rules(count: usize, definition: &str, rules: TextRules) -> Shards {
         let words = definition.split(' ').map(str::as_bytes).collect();
-        let definition = &Definition::Index(words).encode(NAME).unwrap();
+        let definition = &Definition::Index(words, rules).encode(NAME).unwrap();
         let member = |at: usize| {
             let mut store = Store::new(1, Graveyard::immediate(), Rng::new(1));
             store.apply(0, &Effect::IndexSet { name: NAME, definition }).unwrap();

@@ -24,6 +24,9 @@ pub struct NodeSettings {
     pub remote_nodes: Vec<NodeId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reservation: Option<Reservation>,
+    /// The features without a parameter that the node may use.
+    #[serde(default)]
+    pub capabilities: crate::Capabilities,
 }
 
 /// A change of settings that a client has requested. The node reports the request in `POLLUX STATE`. The agent forwards it to

@@ -81,7 +81,7 @@ impl Definitions {
         for (db, name, definition) in store.indexes().filter(|(db, ..)| filter.has_db(*db)) {
             let place = (db, name.to_vec());
             match Definition::decode(&definition.bytes) {
-                Definition::Index(words) => {
+                Definition::Index(words, _) => {
                     _ = search.definitions.insert(place, Ok(command(&words)))
                 }
                 Definition::Alias(index) => _ = search.aliases.insert(place, index.to_vec()),

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::KeyFilter;
 use remote::Info;
-use search::Schema;
+use search::{Schema, TextRules};
 use wire::resp::response::Response;
 
 use super::read::shortened;
@@ -291,7 +291,8 @@ fn definition(info: &Response) -> Result<Words, String> {
 }
 
 fn schema(words: &Words) -> Result<Schema, String> {
-    Schema::parse(&Vec::from_iter(words.iter().map(Vec::as_slice))).map_err(|why| why.to_string())
+    let words = Vec::from_iter(words.iter().map(Vec::as_slice));
+    Schema::parse(&words, TextRules::Unicode).map_err(|why| why.to_string())
 }
 
 fn words_of(info: &Response) -> Option<Words> {
@@ -387,8 +388,9 @@ mod tests {
                 "VECTOR HNSW 8 TYPE FLOAT32 dim 4 distance_metric L2 M 16 INDEXMISSING",
             ),
             ("score_field rank", name, "SCORE_FIELD is not supported"),
-            ("filter @n>1", name, "FILTER is not supported"),
-            ("default_language german", name, "`german` is not supported"),
+            ("filter @n>1", name, "FILTER @n>1 SCHEMA"),
+            ("default_language german", name, "LANGUAGE german SCHEMA"),
+            ("default_language klingon", name, "No such language"),
             ("indexes_all false", "identifier v attribute v type VECTOR", "takes FLAT or HNSW"),
             ("indexes_all false", "v type [ VECTOR ]", "unknown form"),
         ] {

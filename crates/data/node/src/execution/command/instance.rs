@@ -36,6 +36,7 @@ pub(crate) fn adopt(cx: &mut NodeContext<'_>, told: &NodeSettings) -> Result<(),
         adopt_users(cx, told, &mut problems);
     }
     cx.node.env.remote_nodes.clone_from(&told.remote_nodes);
+    cx.command.keys.has_unicode_search = told.capabilities.has(protocol::Capability::UnicodeSearch);
     let reservation = &cx.command.keys.reservation;
     if reservation.as_ref().map(|it| &it.ticket) != told.reservation.as_ref().map(|it| &it.ticket) {
         cx.node.front.close_where(|session| session.is_migrator);

@@ -2,7 +2,7 @@
 
 use base::SlotSet;
 use catalog::KeyFlag;
-use search::{DEFINITIONS_MAX, Definition, Key, Opened, Schema, resolve};
+use search::{DEFINITIONS_MAX, Definition, Key, Opened, Schema, TextRules, resolve};
 use store::indexes::Indexes;
 use store::{Kind, Rng};
 use wire::effect::Effect;
@@ -46,23 +46,22 @@ fn check_reach(cx: &NodeContext<'_>) -> CmdResult {
     }
 }
 
-/// The own name and the words of an index that the user may read.
-fn open(
-    cx: &NodeContext<'_>,
-    args: &Args<'_>,
-    name: &[u8],
-) -> Result<(Vec<u8>, Vec<Vec<u8>>), Stop> {
+/// The own name of an index, its words, and its rules.
+type Stored = (Vec<u8>, Vec<Vec<u8>>, TextRules);
+
+/// An index that the user may read.
+fn open(cx: &NodeContext<'_>, args: &Args<'_>, name: &[u8]) -> Result<Stored, Stop> {
     check_reach(cx)?;
     let resolved = resolve(cx.command.keys.store().db(cx.command.keys.db()), name)
         .map_err(|_| UNKNOWN_INDEX)?;
-    let Definition::Index(words) = Definition::decode(&resolved.definition.bytes) else {
+    let Definition::Index(words, rules) = Definition::decode(&resolved.definition.bytes) else {
         return Err(UNKNOWN_INDEX.into());
     };
     // The definition of a later version can still be dropped.
-    if let Ok(schema) = Schema::parse(&words) {
+    if let Ok(schema) = Schema::parse(&words, rules) {
         check_rights(cx, args, &schema, KeyFlag::Access)?;
     }
-    Ok((resolved.name.to_vec(), words.into_iter().map(Vec::from).collect()))
+    Ok((resolved.name.to_vec(), words.into_iter().map(Vec::from).collect(), rules))
 }
 
 fn set(cx: &mut NodeContext<'_>, name: &[u8], definition: &Definition<'_>) -> CmdResult {
@@ -92,17 +91,22 @@ fn is_repeated(cx: &NodeContext<'_>, name: &[u8], definition: &Definition<'_>) -
 pub(super) fn create(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let (name, words) = (args.key(1), args.from(2));
     check_reach(cx)?;
-    if definitions(cx).contains_key(name)
-        && !is_repeated(cx, name, &Definition::Index(words.clone()))
-    {
-        return Err(INDEX_EXISTS.into());
-    }
-    let schema = Schema::parse(&words)?;
+    let rules = match definitions(cx).get(name).map(|old| Definition::decode(&old.bytes)) {
+        None if cx.command.keys.has_unicode_search => TextRules::Unicode,
+        None => TextRules::Ascii,
+        Some(Definition::Index(_, rules))
+            if is_repeated(cx, name, &Definition::Index(words.clone(), rules)) =>
+        {
+            rules
+        }
+        Some(_) => return Err(INDEX_EXISTS.into()),
+    };
+    let schema = Schema::parse(&words, rules)?;
     check_rights(cx, args, &schema, KeyFlag::Access)?;
     if !definitions(cx).contains_key(name) {
         check_room(cx, &schema, 0)?;
     }
-    set(cx, name, &Definition::Index(words))
+    set(cx, name, &Definition::Index(words, rules))
 }
 
 /// `FT.ALTER index SCHEMA ADD field ...`
@@ -112,11 +116,11 @@ pub(super) fn alter(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
             ErrorReply::new("ERR FT.ALTER takes SCHEMA ADD, and then the new fields").into()
         );
     }
-    let (name, words) = open(cx, args, args.key(1))?;
+    let (name, words, rules) = open(cx, args, args.key(1))?;
     let old = Vec::from_iter(words.iter().map(Vec::as_slice));
     let new = Vec::from_iter(old.iter().copied().chain(args.iter_from(4)));
-    check_room(cx, &Schema::parse(&new)?, Schema::parse(&old)?.field_count())?;
-    set(cx, &name, &Definition::Index(new))
+    check_room(cx, &Schema::parse(&new, rules)?, Schema::parse(&old, rules)?.field_count())?;
+    set(cx, &name, &Definition::Index(new, rules))
 }
 
 /// Refuses the fields from `first_field` on if the present keys would take them far beyond `maxmemory`.
@@ -146,7 +150,7 @@ pub(super) fn drop_index(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult
         Some([index, option]) if option.eq_ignore_ascii_case(b"dd") => index,
         Some(_) => return Err(ErrorReply::SYNTAX.into()),
     };
-    let (name, _) = open(cx, args, index)?;
+    let (name, ..) = open(cx, args, index)?;
     if let Some(call) = call {
         delete_documents(cx, args, &name, call.round.is_some())?;
         if call.round.is_some() {
@@ -246,7 +250,7 @@ fn delete_some(cx: &mut NodeContext<'_>, schema: &Schema, keys: &mut Vec<Key>) -
 
 /// `FT.ALIASADD alias index`, and FT.ALIASUPDATE.
 pub(super) fn set_alias(cx: &mut NodeContext<'_>, args: &Args<'_>, may_replace: bool) -> CmdResult {
-    let (alias, (index, _)) = (args.key(1), open(cx, args, args.key(2))?);
+    let (alias, (index, ..)) = (args.key(1), open(cx, args, args.key(2))?);
     match definitions(cx).get(alias).map(|old| Definition::alias_target(&old.bytes).is_some()) {
         Some(true) if may_replace || is_repeated(cx, alias, &Definition::Alias(&index)) => {
             _ = open(cx, args, alias)?
@@ -275,7 +279,7 @@ pub(super) fn delete_alias(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResu
 
 /// `FT.ALIASLIST index`. As in Redis, an alias does not stand for its index here.
 pub(super) fn list_aliases(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
-    let (index, _) = open(cx, args, args.key(1))?;
+    let (index, ..) = open(cx, args, args.key(1))?;
     if index != args.key(1) {
         return Err(UNKNOWN_INDEX.into());
     }
