@@ -23,7 +23,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("acl", &["base", "catalog", "wire"]),
     ("json", &["base", "wire"]),
     ("store", &["base", "wire", "json"]),
-    ("search", &["base", "wire", "json", "store"]),
+    ("search", &["base", "wire", "catalog", "json", "store"]),
     ("allocator", &["store"]),
     ("merge", &["base", "wire", "json", "store"]),
     ("binlog", &["base", "machine", "wire"]),

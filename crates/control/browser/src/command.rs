@@ -250,7 +250,11 @@ async fn send(client: &InstanceClient, typed: &TypedCommand) -> Result<(String, 
             Selector::Shard(*first)
         }
         (None, [only]) => Selector::Shard(*only),
-        (None, _) if typed.spec.is(catalog::Property::Searches) => {
+        // A cursor of the browser holds its rows at one shard.
+        (None, _)
+            if typed.spec.is(catalog::Property::Searches)
+                && typed.spec.name != "ft.cursor|read" =>
+        {
             return search(client, typed).await;
         }
         (None, _) => return send_to_all_shards(client, typed).await,

@@ -13,7 +13,7 @@ const FAILURES_SHOWN: usize = 10;
 const MIB: f64 = (1 << 20) as f64;
 
 impl Part {
-    pub fn of_info(resolved: &Resolved<'_>, status: &Status) -> Part {
+    pub fn of_info(resolved: &Resolved<'_>, status: &Status, cursors: [usize; 2]) -> Part {
         let (index, (read, unread)) = (&status.index, status.build.unwrap_or_default());
         let memory = index.memory();
         let (others, vectors) = (memory.total() - memory.vectors, memory.vectors);
@@ -21,6 +21,8 @@ impl Part {
             ("failures", index.failure_count() as f64),
             ("read", read as f64),
             ("unread", unread as f64),
+            ("all cursors", cursors[0] as f64),
+            ("cursors", cursors[1] as f64),
             ("unlinked", index.unlinked() as f64),
             ("bytes", others as f64),
             ("vector bytes", vectors as f64),

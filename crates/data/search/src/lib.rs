@@ -31,16 +31,15 @@ mod words;
 
 use wire::resp::reply::ErrorReply;
 
-pub use aggregate::Rows;
-pub use cursors::Cursors;
+pub use cursors::{Cursors, Rest};
 pub use index::{Counts, GraphJob, Halt, Index, Key, Selection};
 pub use indexes::{
     BUILDERS_MAX, Debt, Indexes, Opened, Resolved, Shard, Status, estimate_bytes, resolve,
 };
 pub use part::Part;
 pub use reader::{Progress, Reader};
-pub use reply::finish;
-pub use request::{Kind, Request};
+pub use reply::{Finisher, finish};
+pub use request::{Kind, Peers, Request};
 pub use schema::{Definition, Schema};
 pub use text::TextRules;
 
@@ -54,6 +53,8 @@ const ROWS_BYTES_MAX: usize = 256 << 20;
 pub const TIMEOUT: ErrorReply = ErrorReply::new(
     "ERR Timeout limit was reached. Use a narrower query, a larger TIMEOUT, or the parameter search-timeout",
 );
+
+pub const MALFORMED_PART: ErrorReply = ErrorReply::new("ERR the part of a shard is malformed");
 
 type Result<T, E = ErrorReply> = std::result::Result<T, E>;
 

@@ -5,6 +5,7 @@
 use base::SlotSet;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
+use crate::aggregate::Grouped;
 use crate::index::{Counts, Index};
 use crate::indexes::Resolved;
 use crate::value::{Fields, Name, Value};
@@ -22,7 +23,12 @@ pub struct Part {
     /// The count of KNN.
     pub(crate) nearest: Option<u64>,
     pub(crate) rows: Vec<Row>,
+    /// In the place of the rows, if the shard has run the first GROUPBY.
+    pub(crate) groups: Option<Grouped>,
 }
+
+/// Follows the groups of an encoded part, in the place of a row's score. No value has this tag, so Pollux 0.5.0 refuses such a part.
+const GROUPS_TAG: u8 = 0xff;
 
 #[derive(Debug, Default)]
 pub(crate) struct Row {
@@ -55,15 +61,19 @@ impl Part {
         [self.grouping, self.definition, self.total, self.nearest.map_or(0, |count| count + 1)]
             .into_iter()
             .for_each(|it| put_u64(&mut out, it));
+        if let Some(groups) = &self.groups {
+            put_bytes(&mut out, &groups.encode());
+            out.push(GROUPS_TAG);
+        }
         for row in &self.rows {
             put_bytes(&mut out, &row.key);
             [&Value::Number(row.score), &row.distance, &row.sort_key]
                 .into_iter()
-                .for_each(|it| put_value(&mut out, it));
+                .for_each(|it| it.encode(&mut out));
             put_u64(&mut out, row.fields.0.len() as u64);
             for (name, value) in &row.fields.0 {
                 put_bytes(&mut out, name);
-                put_value(&mut out, value);
+                value.encode(&mut out);
             }
         }
         out
@@ -75,11 +85,16 @@ impl Part {
         let slots = Some(str::from_utf8(take_bytes(input)?).ok()?.parse().ok()?);
         let (grouping, definition, total, nearest) =
             (take_u64(input)?, take_u64(input)?, take_u64(input)?, take_u64(input)?.checked_sub(1));
-        let mut rows = Vec::<Row>::new();
+        let (mut rows, mut groups) = (Vec::<Row>::new(), None);
         while !input.is_empty() {
-            let (key, score) = (take_bytes(input)?.to_vec(), take_value(input)?.as_number()?);
+            let key = take_bytes(input)?.to_vec();
+            if **input == [GROUPS_TAG] {
+                groups = Some(Grouped::Sent(key));
+                break;
+            }
+            let score = Value::decode(input)?.as_number()?;
             let (distance, sort_key, mut fields) =
-                (take_value(input)?, take_value(input)?, Vec::new());
+                (Value::decode(input)?, Value::decode(input)?, Vec::new());
             for at in 0..take_u64(input)? as usize {
                 // Most rows have the names of the previous row.
                 let (name, previous) =
@@ -87,7 +102,7 @@ impl Part {
                 let name = previous
                     .filter(|(known, _)| **known == *name)
                     .map_or_else(|| name.into(), |it| it.0.clone());
-                let value = take_value(input)?;
+                let value = Value::decode(input)?;
                 size += size_of::<Name>() + value.bytes();
                 (size <= ROWS_BYTES_MAX).then(|| fields.push((name, value)))?;
             }
@@ -95,7 +110,7 @@ impl Part {
                 rows.push(Row { key, score, distance, sort_key, fields: Fields(fields) })
             })?;
         }
-        Some(Part { slots, grouping, definition, total, nearest, rows })
+        Some(Part { slots, grouping, definition, total, nearest, rows, groups })
     }
 }
 
@@ -112,25 +127,4 @@ impl Row {
         };
         first.then_with(|| self.key.cmp(&other.key))
     }
-}
-
-fn put_value(out: &mut Vec<u8>, value: &Value) {
-    match value {
-        // Only a reducer makes a list, after the parts have met.
-        Value::Null | Value::List(_) => out.push(0),
-        Value::Number(number) => out.extend([1].into_iter().chain(number.to_le_bytes())),
-        Value::Text(text) => {
-            out.push(2);
-            put_bytes(out, text);
-        }
-    }
-}
-
-fn take_value(input: &mut &[u8]) -> Option<Value> {
-    Some(match input.split_off_first()? {
-        0 => Value::Null,
-        1 => Value::Number(f64::from_le_bytes(input.split_off(..8)?.try_into().ok()?)),
-        2 => Value::Text(take_bytes(input)?.to_vec()),
-        _ => return None,
-    })
 }

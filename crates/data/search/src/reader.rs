@@ -1,7 +1,7 @@
 //! Makes the part of one shard: selects the hits of a query, and then reads their values from the store, in slices.
 //!
 //! ```text
-//!   index --select--> hits --[sort key]--> the best rows --[fields]--> part
+//!   index --select--> hits --[sort key]--> the best rows --[fields]--> batches --[first steps of an aggregation]--> part
 //! ```
 //!
 //! Invariant: all values are those of the moment at which the index was current. Between two slices, a [`View`] keeps these values.
@@ -15,7 +15,7 @@ use base::number::parse_double;
 use store::indexes::{Lost, View};
 use store::{Db, Entry};
 
-use crate::index::{Halt, Hit, Index, Order, Selection};
+use crate::index::{Halt, Hit, Hits, Index, Order, Selection};
 use crate::indexes::Resolved;
 use crate::part::{Part, Row};
 use crate::record::Record;
@@ -27,6 +27,9 @@ use crate::{IsOver, ROWS_BYTES_MAX, Result, error};
 /// The work for a row beside its bytes, and the work between two looks at the clock. Both count as bytes.
 const ROW_WORK: usize = 1024;
 const WORK_PER_LOOK: usize = 64 << 10;
+/// A batch of rows is reduced when it has this many rows, or bytes.
+const BATCH_ROWS: usize = 4096;
+const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub struct Reader {
@@ -34,12 +37,14 @@ pub struct Reader {
     reading: Reading,
     /// Must be set before the store changes.
     pub view: Option<View>,
-    hits: Vec<Hit>,
+    hits: Hits,
     /// Only if the store decides the order: the best hits so far, with the worst hit on top.
     best: BinaryHeap<Ranked>,
     part: Part,
     /// Of the rows in `best` and in `part`.
     bytes: usize,
+    /// Of the reduced rows.
+    reduced_bytes: usize,
 }
 
 /// The end of a slice.
@@ -47,6 +52,8 @@ pub struct Reader {
 pub enum Progress {
     Done,
     Unfinished,
+    /// [`Reader::reduce`] must run before the next slice.
+    Batch,
     /// The view has lost a hit, so the query must begin again.
     Outdated,
 }
@@ -91,10 +98,11 @@ impl Reader {
             reading: Reading::of(request, &index.schema, &selection, now)?,
             selection,
             view: None,
-            hits: Vec::new(),
+            hits: Hits::default(),
             best: BinaryHeap::new(),
             part: Part { grouping, nearest, ..Part::empty(resolved, index) },
             bytes: 0,
+            reduced_bytes: 0,
         })
     }
 
@@ -109,7 +117,8 @@ impl Reader {
         let selected = index.select(&self.selection, is_trial, is_over)?;
         let counts = selected.counts.map(|counts| Row { key: counts.encode(), ..Row::default() });
         self.part.rows = Vec::from_iter(counts);
-        self.part.rows.reserve(selected.hits.len().min(self.kept().unwrap_or(usize::MAX)));
+        let rows_max = self.selection.reduced.as_ref().map_or(self.kept(), |_| Some(BATCH_ROWS));
+        self.part.rows.reserve(selected.hits.len().min(rows_max.unwrap_or(usize::MAX)));
         (self.part.total, self.hits) = (selected.total, selected.hits);
         Ok(())
     }
@@ -128,9 +137,14 @@ impl Reader {
     /// One slice.
     pub fn read(&mut self, db: &Db, is_over: IsOver<'_>) -> Result<Progress> {
         let mut work = 0;
-        while !self.hits.is_empty() || !self.best.is_empty() {
+        while self.hits.len() > 0 || !self.best.is_empty() {
+            if self.is_reducing()
+                && (self.part.rows.len() >= BATCH_ROWS || self.bytes >= BATCH_BYTES)
+            {
+                return Ok(Progress::Batch);
+            }
             let Ok(bytes) = self.read_next(db) else { return Ok(Progress::Outdated) };
-            if self.bytes > ROWS_BYTES_MAX {
+            if self.bytes + self.reduced_bytes > ROWS_BYTES_MAX {
                 let mib = ROWS_BYTES_MAX >> 20;
                 return Err(error(format_args!(
                     "the query reads more than {mib} MiB at a shard. Ask for fewer documents or fields"
@@ -172,16 +186,38 @@ impl Reader {
         Ok(bytes)
     }
 
+    /// Whether the rows pass through [`Reader::reduce`].
+    pub fn is_reducing(&self) -> bool {
+        self.selection.reduced.is_some() && !self.has_only_counts()
+    }
+
+    /// Needs no store, so any thread can do this work.
+    pub fn reduce(&mut self, request: &Request<'_>, is_over: IsOver<'_>) -> Result<()> {
+        if let Some(reduced) =
+            self.selection.reduced.as_mut().filter(|_| !self.selection.only_counts)
+        {
+            request.pipeline.reduce(self.part.rows.drain(..), reduced, is_over)?;
+            (self.bytes, self.reduced_bytes) = (0, reduced.bytes());
+        }
+        Ok(())
+    }
+
     /// About the memory that this reader holds, with its view.
     pub fn bytes(&self) -> usize {
         self.bytes
+            + self.reduced_bytes
             + self.view.as_ref().map_or(0, View::kept_bytes)
             + (self.part.rows.capacity() + self.best.capacity()) * size_of::<Row>()
-            + self.hits.capacity() * size_of::<Hit>()
+            + self.hits.bytes()
     }
 
-    pub fn into_part(self) -> Part {
-        self.part
+    /// Reduces the last batch.
+    pub fn into_part(mut self, request: &Request<'_>, is_over: IsOver<'_>) -> Result<Part> {
+        self.reduce(request, is_over)?;
+        if let Some(reduced) = self.selection.reduced.filter(|_| !self.selection.only_counts) {
+            (self.part.rows, self.part.groups) = reduced.into_rows();
+        }
+        Ok(self.part)
     }
 }
 

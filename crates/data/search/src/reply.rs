@@ -1,15 +1,20 @@
 //! Makes the client's reply of the parts of all shards. The standard edition has one part.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use base::{Slot, SlotSet};
+use catalog::routing::DEFINITIONS_DIFFER;
 use store::Graveyard;
 use wire::resp::reply::{Protocol, ReplyWriter};
 
-use crate::aggregate::Rows;
+use crate::aggregate::Grouped;
+use crate::cursors::{self, Rest};
 use crate::part::{Part, Row};
 use crate::request::{Kind, Page, Request};
 use crate::schema::Schema;
 use crate::value::{Fields, Value, number_text};
-use crate::{IsOver, Result, error, info};
+use crate::{IsOver, Result, info};
 
 impl Part {
     /// Whether the parts cover each slot exactly once, and agree about the slots of keys.
@@ -25,19 +30,34 @@ impl Part {
     }
 }
 
-/// `checksum`: that of the definition. Writes the reply, unless the request wants a cursor. Then the rows for that cursor are returned.
+/// All that a reply needs beside its request and its parts.
+#[derive(Debug)]
+pub struct Finisher {
+    /// The own name of the index.
+    pub name: Vec<u8>,
+    /// Of the definition.
+    pub checksum: u64,
+    pub schema: Arc<Schema>,
+    pub graveyard: Graveyard,
+    /// Becomes the id of a new cursor.
+    pub random: u64,
+    /// The time that the command has taken so far.
+    pub spent: Duration,
+}
+
+/// Writes the reply, except for a page of rows that a cursor holds. Returns what a cursor must keep.
 pub fn finish(
     request: &Request<'_>,
-    (name, checksum, schema): (&[u8], u64, &Schema),
-    parts: Vec<Part>,
-    (graveyard, is_over): (&Graveyard, IsOver<'_>),
+    finisher: &Finisher,
+    mut parts: Vec<Part>,
+    is_over: IsOver<'_>,
     reply: &mut ReplyWriter<'_>,
-) -> Result<Option<Rows>> {
-    if parts.iter().any(|part| part.definition != checksum) {
-        return Err(error(
-            "the shards have different definitions of this index. Drop the index, and create the index again",
-        ));
+) -> Result<Option<Rest>> {
+    let Finisher { name, checksum, schema, graveyard, .. } = finisher;
+    if parts.iter().any(|part| part.definition != *checksum) {
+        return Err(DEFINITIONS_DIFFER);
     }
+    let grouped = Vec::from_iter(parts.iter_mut().filter_map(|part| part.groups.take()));
     let mut total = parts.iter().fold(0, |sum: u64, part| sum.saturating_add(part.total));
     let nearest = parts.first().and_then(|part| part.nearest);
     let mut rows = graveyard.temporary(parts.into_iter().flat_map(|part| part.rows).collect());
@@ -70,17 +90,41 @@ pub fn finish(
             if nearest.is_none() {
                 rows.sort_unstable_by(|a, b| a.key.cmp(&b.key));
             }
-            let fields = rows.iter_mut().map(|row| std::mem::take(&mut row.fields)).collect();
-            let mut rows = request.pipeline.run(graveyard.temporary(fields), total, is_over)?;
-            if rows.cursor.is_some() {
-                rows.rows.reverse();
-                rows.bytes = rows.rows.iter().map(Fields::bytes).sum();
-                return Ok(Some(rows));
-            }
-            write_rows(rows.total, &rows.rows, reply);
+            return finish_steps(request, finisher, (&mut rows, grouped), total, is_over, reply);
         }
     }
     Ok(None)
+}
+
+fn finish_steps(
+    request: &Request<'_>,
+    finisher: &Finisher,
+    (rows, grouped): (&mut [Row], Vec<Grouped>),
+    total: u64,
+    is_over: IsOver<'_>,
+    reply: &mut ReplyWriter<'_>,
+) -> Result<Option<Rest>> {
+    let (pipeline, means) = (&request.pipeline, (&finisher.graveyard, is_over));
+    let Some(options) = pipeline.cursor else {
+        let rows = pipeline.run((rows, grouped), total, means)?;
+        write_rows(rows.total, &rows.rows, reply);
+        return Ok(None);
+    };
+    let id =
+        pipeline.resumed.map_or_else(|| cursors::new_id(finisher.random), |resumed| resumed.id);
+    // Each shard decides by itself whether it sends only one page. With all rows at hand, the cursor holds these rows.
+    let is_position = pipeline.resumed.is_some() || (rows.len() as u64) < total;
+    let Some(count) = pipeline.page_rows().filter(|_| is_position) else {
+        return Ok(Some(Rest::of_rows(id, options, pipeline.run((rows, grouped), total, means)?)));
+    };
+    let after = (rows.len() > count).then(|| rows[count - 1].key.clone());
+    let count = count.min(rows.len());
+    let page = pipeline.run((&mut rows[..count], grouped), total, means)?;
+    cursors::write_page(total, &page.rows, after.is_some().then_some(id), reply);
+    Ok(match pipeline.resumed {
+        Some(_) => Some(Rest::of_later_page(id, options, after)),
+        None => after.map(|after| Rest::of_position(id, options, &request.words[1..], after)),
+    })
 }
 
 /// RESP2 has the total and then `width` elements for each result. RESP3 has a map.

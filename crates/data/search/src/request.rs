@@ -25,6 +25,8 @@ pub enum Kind {
 #[derive(Debug)]
 pub struct Request<'a> {
     pub kind: Kind,
+    /// All words after the name of the command.
+    pub words: &'a [&'a [u8]],
     /// The name of an index, or an alias.
     pub index: &'a [u8],
     /// `None`: the server's default.
@@ -39,6 +41,18 @@ pub struct Request<'a> {
     other_scorer: Option<&'a [u8]>,
     pub(crate) page: Page<'a>,
     pub(crate) pipeline: Pipeline<'a>,
+}
+
+/// What the other processes of a query can do. Those of Pollux 0.5.0 can do neither.
+#[derive(Clone, Copy, Debug)]
+pub struct Peers {
+    pub merge_groups: bool,
+    /// FT.CURSOR READ can continue at a position.
+    pub follow_positions: bool,
+}
+
+impl Peers {
+    pub const CURRENT: Peers = Peers { merge_groups: true, follow_positions: true };
 }
 
 /// The options of FT.SEARCH that shape its reply.
@@ -92,8 +106,8 @@ pub(crate) fn parse_limit(words: &mut Words<'_, '_>) -> Result<Range<usize>> {
 
 impl<'a> Request<'a> {
     /// `words` follow the name of the command.
-    pub fn parse(kind: Kind, words: &'a [&'a [u8]]) -> Result<Request<'a>> {
-        let mut words = Words(words);
+    pub fn parse(kind: Kind, all: &'a [&'a [u8]]) -> Result<Request<'a>> {
+        let mut words = Words(all);
         let index = words.word("the index")?;
         let subject = if kind == Kind::Info { &[] } else { words.word("the query")? };
         let (context, page) = (
@@ -103,6 +117,7 @@ impl<'a> Request<'a> {
         let (timeout_ms, filters, keys, other_scorer, pipeline) = Default::default();
         let mut request = Request {
             kind,
+            words: all,
             index,
             timeout_ms,
             subject,
@@ -196,7 +211,7 @@ impl<'a> Request<'a> {
     }
 
     /// For all commands but FT.INFO.
-    pub fn selection(&self, schema: &Schema) -> Result<Selection> {
+    pub fn selection(&self, schema: &Schema, peers: Peers) -> Result<Selection> {
         let tags_of = (self.kind == Kind::TagValues).then(|| self.tag_field(schema)).transpose()?;
         let text = if tags_of.is_some() { b"*" } else { self.subject };
         let mut query = query::parse(text, schema, &self.context)?;
@@ -208,6 +223,11 @@ impl<'a> Request<'a> {
         let (order, wanted, uses_scores) = match self.kind {
             Kind::Aggregate => {
                 let (sort, wanted) = self.pipeline.first_rows();
+                // One further row shows whether the cursor goes on.
+                let page = self.pipeline.page_rows().map(|rows| rows + 1);
+                let wanted = page
+                    .filter(|_| peers.follow_positions || self.pipeline.resumed.is_some())
+                    .or(wanted);
                 let order = sort.map(|sort| order_by(sort, schema, &query));
                 let is_numeric =
                     |field: usize| matches!(schema.fields[field].kind, FieldKind::Numeric);
@@ -241,7 +261,23 @@ impl<'a> Request<'a> {
         let has_scores = uses_scores && !query.filter.scored_terms().is_empty();
         let keys = self.keys.map(|keys| keys.iter().map(|key| key.to_vec()).collect());
         let (counts, only_counts) = (None, false);
-        Ok(Selection { query, keys, order, wanted, has_scores, counts, only_counts, tags_of })
+        let after = self.pipeline.resumed.map(|resumed| resumed.after.to_vec());
+        let may_reduce =
+            self.kind == Kind::Aggregate && wanted.is_none() && query.nearest.is_none();
+        let reduced =
+            may_reduce.then(|| self.pipeline.begin_reduction(peers.merge_groups)).flatten();
+        Ok(Selection {
+            query,
+            keys,
+            after,
+            order,
+            wanted,
+            has_scores,
+            counts,
+            only_counts,
+            tags_of,
+            reduced,
+        })
     }
 
     fn tag_field(&self, schema: &Schema) -> Result<usize> {

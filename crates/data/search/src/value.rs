@@ -6,6 +6,9 @@ use std::sync::Arc;
 
 use base::number::{format_double, parse_double};
 use wire::resp::reply::ReplyWriter;
+use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
+
+use crate::ROWS_MAX;
 
 /// Rows share the names of their fields.
 pub(crate) type Name = Arc<[u8]>;
@@ -37,6 +40,42 @@ impl Value {
 
     pub(crate) fn is_null(&self) -> bool {
         matches!(self, Value::Null)
+    }
+
+    /// A list counts as its elements, and any other value as itself.
+    pub(crate) fn elements(&self) -> &[Value] {
+        if let Value::List(values) = self { values } else { std::slice::from_ref(self) }
+    }
+
+    /// For the way to another shard.
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Value::Null => out.push(0),
+            Value::Number(number) => out.extend([1].into_iter().chain(number.to_le_bytes())),
+            Value::Text(text) => {
+                out.push(2);
+                put_bytes(out, text);
+            }
+            Value::List(values) => {
+                out.push(3);
+                put_u64(out, values.len() as u64);
+                values.iter().for_each(|value| value.encode(out));
+            }
+        }
+    }
+
+    pub(crate) fn decode(input: &mut &[u8]) -> Option<Value> {
+        Some(match input.split_off_first()? {
+            0 => Value::Null,
+            1 => Value::Number(f64::from_le_bytes(input.split_off(..8)?.try_into().ok()?)),
+            2 => Value::Text(take_bytes(input)?.to_vec()),
+            3 => {
+                let count = take_u64(input).filter(|count| *count <= ROWS_MAX as u64)?;
+                let element = |_| (input.first() != Some(&3)).then(|| Value::decode(input))?;
+                Value::List((0..count).map(element).collect::<Option<_>>()?)
+            }
+            _ => return None,
+        })
     }
 
     pub(crate) fn bytes(&self) -> usize {

@@ -191,6 +191,15 @@ pub enum SearchRound {
 pub const PARTS_DO_NOT_FIT: ErrorReply =
     ErrorReply::new("ERR slots were moving during this query. Repeat the query");
 
+/// The proxy begins again after this error too, because FT.ALTER reaches the shards one by one.
+pub const DEFINITIONS_DIFFER: ErrorReply = ErrorReply::new(
+    "ERR the shards have different definitions of this index. Drop the index, and create the index again",
+);
+
+/// A node answers a proxy's FT.CURSOR READ with an array of this word and a command, if the next page needs all shards.
+/// The proxy runs that command in rounds, and lets the same node finish.
+pub const CONTINUE_CURSOR: &[u8] = b"\0continue";
+
 impl SearchRound {
     /// No index has a name with a zero byte.
     pub fn marker(self) -> &'static [u8] {

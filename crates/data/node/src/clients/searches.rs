@@ -3,6 +3,7 @@
 //! ```text
 //!   Begin --index is current--> Selecting --> Reading --> Answering --> Answered
 //!   slices for the index        in a thread   in slices   in a thread
+//!                                   |         '--- a batch of rows is reduced in a thread, and reading goes on
 //!                                   '-------> Deleting, in slices (FT.DROPINDEX with DD)
 //! ```
 //!
@@ -10,6 +11,7 @@
 //!
 //! Invariant: without an index, a turn pays one comparison.
 
+mod budget;
 mod builders;
 mod debt;
 mod threads;
@@ -18,11 +20,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::Awake;
+use budget::Budget;
 use builders::Builders;
 use debt::Speed;
 use net::Token;
 use protocol::message::IndexDebt;
-use search::{Cursors, Indexes, IsOver, Key, Reader, Rows, Shard};
+use search::{Cursors, Indexes, IsOver, Key, Reader, Rest, Shard};
 use store::Graveyard;
 use store::indexes::QueryMemory;
 pub(crate) use threads::Task;
@@ -59,6 +62,7 @@ pub(crate) struct Searches {
 #[derive(Debug)]
 pub(crate) struct Wait {
     pub(crate) client: ClientId,
+    pub(crate) began: Awake,
     pub(crate) until: Awake,
     /// Parked commands take turns in the order of this time.
     pub(crate) parked_at: Awake,
@@ -66,6 +70,8 @@ pub(crate) struct Wait {
     pub(crate) index: u64,
     /// The query has begun again, because a large hit has changed.
     pub(crate) is_repeated: bool,
+    /// The query is subject to the [`Budget`].
+    pub(crate) is_long: bool,
     pub(crate) stage: Stage,
     pub(crate) graveyard: Graveyard,
     pub(crate) memory: QueryMemory,
@@ -80,8 +86,8 @@ pub(crate) enum Stage {
     Reading(Box<Reader>),
     Deleting(Vec<Key>),
     Answering(Task<Result<Stage, ErrorReply>>),
-    /// The reply, or else the rows for a cursor.
-    Answered(Vec<u8>, Option<Rows>),
+    /// The reply, and what a cursor must keep.
+    Answered(Vec<u8>, Option<Box<Rest>>),
 }
 
 impl Wait {
@@ -123,17 +129,23 @@ impl Searches {
         self.waits.values_mut().filter(|wait| wait.is_selecting()).for_each(Wait::restart);
     }
 
+    pub(crate) fn budget(&self, env: &Environment, keys: &Keyspace) -> Budget {
+        Budget::of(self.waits.values(), keys.store().bytes_of_queries(), env.limits.maxmemory)
+    }
+
     /// The clients whose commands can go on, in the order of their turns.
-    pub(crate) fn ready(&self, env: &Environment, now: Awake) -> Vec<Token> {
+    pub(crate) fn ready(&self, env: &Environment, keys: &Keyspace, now: Awake) -> Vec<Token> {
+        let budget = self.budget(env, keys);
         let selecting = self.waits.values().filter(|wait| wait.is_selecting());
         let frozen = Vec::from_iter(selecting.map(|wait| wait.index));
         let can_go_on = |wait: &Wait| match &wait.stage {
             // The deletion has no timeout.
             Stage::Deleting(_) => !env.holds.hold_writes(),
             _ if now >= wait.until => true,
-            Stage::Begin => !frozen.contains(&wait.index),
+            Stage::Begin => !frozen.contains(&wait.index) && (!wait.is_long || budget.admits()),
             Stage::Selecting(task) | Stage::Answering(task) => task.is_done(),
-            Stage::Reading(_) | Stage::Answered(..) => true,
+            Stage::Reading(_) => budget.lets_read(wait),
+            Stage::Answered(..) => true,
         };
         let mut ready = Vec::from_iter(self.waits.iter().filter(|(_, wait)| can_go_on(wait)));
         ready.sort_by_key(|(_, wait)| wait.parked_at);
@@ -196,7 +208,7 @@ impl Searches {
         keys.is_index_behind = debt.noted > 0
             && !env.is_loading
             && self.speed.is_at_bound(&debt, env.limits.maxmemory);
-        if !self.waits.is_empty() && !self.ready(env, begin).is_empty() {
+        if !self.waits.is_empty() && !self.ready(env, keys, begin).is_empty() {
             self.rest = Some(Duration::ZERO);
         }
     }

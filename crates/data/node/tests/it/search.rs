@@ -114,7 +114,7 @@ fn the_rows_of_a_running_query_evict_no_keys() {
         assert_eq!(ask(client, &settings), "+OK\r\n");
         let (mut other, mut has_passed_limit) = (connect(address), false);
         while !has_passed_limit {
-            let query = "FT.AGGREGATE i * LOAD * SORTBY 1 @t MAX 1 TIMEOUT 0";
+            let query = "FT.AGGREGATE i * LOAD * FILTER 1 SORTBY 1 @t MAX 1 TIMEOUT 0";
             let reply = beside(client, query, || {
                 assert_eq!(ask(&mut other, "SET other 1"), "+OK\r\n");
                 let used = field(&mut other, "memory", "used_memory");
@@ -142,6 +142,67 @@ fn an_index_that_a_query_builds_counts_for_eviction() {
         assert!(reply.contains("doc:7"), "{reply}");
         let index = bytes("used_memory") - used;
         assert!(most - exempt < index / 8, "{} of {index} bytes", most - exempt);
+    });
+}
+
+#[test]
+fn long_queries_share_one_budget_of_memory() {
+    const CLIENTS: usize = 12;
+    let dir = tempfile::tempdir().unwrap();
+    with_node(dir.path(), |address, client| {
+        fill(client);
+        let bytes =
+            |client: &mut Client, name| field(client, "memory", name).parse::<u64>().unwrap();
+        let limit = bytes(client, "used_memory") + (2 << 20);
+        assert_eq!(ask(client, &format!("CONFIG SET maxmemory {limit}")), "+OK\r\n");
+        // Each query holds all rows: about 6 MB. The budget is 8 MiB.
+        let query = "FT.AGGREGATE i * LOAD * FILTER 1 SORTBY 1 @t MAX 1 TIMEOUT 0";
+        let (expect, before, mut most) = (ask(client, query), bytes(client, "used_memory"), 0);
+        std::thread::scope(|scope| {
+            let replies = [(); CLIENTS].map(|()| scope.spawn(|| ask(&mut connect(address), query)));
+            while replies.iter().any(|reply| !reply.is_finished()) {
+                most = most.max(bytes(client, "used_memory").saturating_sub(before));
+            }
+            replies.into_iter().for_each(|reply| assert_eq!(reply.join().unwrap(), expect));
+        });
+        assert!(most < 40 << 20, "{most}");
+    });
+}
+
+#[test]
+fn indexed_writes_and_new_indexes_stay_within_maxmemory() {
+    const LIMIT: u64 = 24 << 20;
+    // Each byte of a document takes four bytes in the index.
+    const FIELD: &str = "VECTOR FLAT 6 TYPE UINT8 DIM 2000 DISTANCE_METRIC L2";
+    let dir = tempfile::tempdir().unwrap();
+    with_node(dir.path(), |_, client| {
+        let used = |client: &mut Client| {
+            let [all, exempt] = ["used_memory", "mem_not_counted_for_evict"]
+                .map(|name| field(client, "memory", name).parse::<u64>().unwrap());
+            all - exempt
+        };
+        let limit = used(client) + LIMIT;
+        assert_eq!(ask(client, &format!("CONFIG SET maxmemory {limit}")), "+OK\r\n");
+        assert_eq!(ask(client, &format!("FT.CREATE i SCHEMA v {FIELD}")), "+OK\r\n");
+        let write = |client: &mut Client, keys: std::ops::Range<usize>| {
+            client.ask_all(&Vec::from_iter(
+                keys.clone().map(|key| format!("HSET {key} v {key:02000}")),
+            ));
+            keys.filter(|_| client.hear() == Integer(1)).count()
+        };
+        assert_eq!(write(client, 0..1500), 1500);
+        client.say("FT.SEARCH i * LIMIT 0 0 TIMEOUT 0");
+        for command in ["FT.CREATE j SCHEMA", "FT.ALTER i SCHEMA ADD"] {
+            let refusal = ask(client, &format!("{command} v AS w {FIELD} v AS x {FIELD}"));
+            assert!(refusal.starts_with("-OOM the index would take about"), "{refusal}");
+        }
+        let written = 1500 + write(client, 1500..9000);
+        assert_eq!(
+            client.say("FT.SEARCH i * LIMIT 0 0 TIMEOUT 0"),
+            Array(vec![Integer(written as i64)])
+        );
+        assert!(used(client) < limit + LIMIT / 5, "{} of {limit}", used(client));
+        assert_eq!(field(client, "search", "search_debt_keys"), "0");
     });
 }
 

@@ -3,7 +3,6 @@
 use std::mem;
 
 use base::{NodeId, Slot};
-use catalog::routing::PARTS_DO_NOT_FIT;
 use catalog::{Args, CommandSpec};
 use net::Token;
 use protocol::proxied::Census;
@@ -245,9 +244,7 @@ impl Relay {
                 }
                 Next::Reply(reply)
                     if let Plan::Search { since_ms, is_over, .. } = &mut answer.plan
-                        && reply
-                            .get(1..)
-                            .is_some_and(|text| text.starts_with(PARTS_DO_NOT_FIT.as_bytes()))
+                        && split::is_passing_search_error(&reply)
                         && self.env.now_ms - *since_ms < PATIENCE_MS =>
                 {
                     *is_over = true;

@@ -28,7 +28,7 @@ pub(super) fn begin(
         "keys" => Combiner::Merge(Merge::Join),
         "ft._list" | "pubsub|channels" | "pubsub|shardchannels" => Combiner::Merge(Merge::Distinct),
         // The shard that has written the first rows has the cursor.
-        "ft.cursor|del" | "ft.cursor|read" => Combiner::Merge(Merge::OneSuccess),
+        "ft.cursor|del" => Combiner::Merge(Merge::OneSuccess),
         // A new shard lacks the definitions until its first slots arrive.
         "ft.aliaslist" => Combiner::Merge(Merge::OneSuccess),
         _ if spec.group == Group::Search => Combiner::Merge(Merge::Completes),

@@ -53,7 +53,7 @@ pub(crate) const KEY_EVENTS: &[u8] = b"__key";
 
 pub(crate) use from_end::FromEnd;
 pub(crate) use raw::Raw;
-pub(crate) use search::has_rounds as searches;
+pub(crate) use search::{has_rounds as searches, is_passing_error as is_passing_search_error};
 pub(crate) use streams::reads_streams;
 
 /// Whether a shard says that it has nothing for a client.
@@ -261,7 +261,7 @@ impl Combiner {
             Combiner::Sets(sets) => return sets.answer(replies, reply),
             Combiner::Scored(sets) => return sets.answer(replies, reply),
             Combiner::Sketches(sketches) => return sketches.answer(replies, reply),
-            Combiner::Search(search) => return search.answer(replies),
+            Combiner::Search(search) => return search.answer(replies, reply),
             Combiner::Scan => scan::write(replies, reply)?,
             Combiner::RandomKey(draw) => draw.write(replies, reply)?,
             Combiner::Info(page) => info::write(replies, &page, reply)?,

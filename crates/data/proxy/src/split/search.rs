@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   query   all shards: part? --counts of words--> all shards: part, with all counts --parts--> one shard: the reply
+//!   cursor  all shards: FT.CURSOR READ --one shard has a page, or a query that gives the page--> as above
 //!   DD      all shards: keys? --keys--> UNLINK, one portion for each shard at a time --> all shards: FT.DROPINDEX
 //! ```
 //!
@@ -9,9 +10,9 @@
 //! Otherwise the command ends with [`PARTS_DO_NOT_FIT`], and has changed nothing.
 
 use base::{Slot, SlotSet};
-use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
+use catalog::routing::{CONTINUE_CURSOR, DEFINITIONS_DIFFER, PARTS_DO_NOT_FIT, SearchRound};
 use catalog::{Args, CommandSpec, Property};
-use wire::resp::reply::ErrorReply;
+use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::merge::Merge;
 use super::raw::{self, Raw, UNEXPECTED};
@@ -24,6 +25,12 @@ pub(crate) fn has_rounds(spec: &CommandSpec, args: &Args<'_>) -> bool {
     spec.is(Property::Searches) || spec.name == "ft.dropindex" && args.len() > 2
 }
 
+/// Whether the command may succeed when it begins again.
+pub(crate) fn is_passing_error(reply: &[u8]) -> bool {
+    let text = reply.strip_prefix(b"-").unwrap_or_default();
+    [PARTS_DO_NOT_FIT, DEFINITIONS_DIFFER].iter().any(|error| text.starts_with(error.as_bytes()))
+}
+
 #[derive(Debug)]
 pub(super) struct Search {
     /// The client's command.
@@ -33,12 +40,15 @@ pub(super) struct Search {
     shards: Vec<usize>,
     /// Chooses the shard that writes the reply.
     random: usize,
+    /// The shard that has the cursor. That shard must write the reply.
+    holder: Option<usize>,
     /// For each shard, the UNLINKs that are still to be sent. The other clients of that shard get their turns between two UNLINKs.
     unlinks: Vec<Vec<Part>>,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
+    Cursor,
     Parts { has_counts: bool },
     Keys,
     Unlinks,
@@ -53,8 +63,13 @@ pub(super) fn begin(spec: &CommandSpec, args: &Args<'_>, shards: &dyn Shards) ->
         stage,
         shards: (0..shards.count()).collect(),
         random: shards.random() as usize,
+        holder: None,
         unlinks: Vec::new(),
     };
+    if spec.name == "ft.cursor|read" {
+        let parts = search.shards.iter().map(|shard| Part::of(*shard, &args.from(0))).collect();
+        return (Combiner::Search(Box::new(Search { stage: Stage::Cursor, ..search })), parts);
+    }
     search.ask_all(stage, &[])
 }
 
@@ -82,7 +97,22 @@ impl Search {
         (Combiner::Search(Box::new(Search { stage, ..self })), parts)
     }
 
-    pub(super) fn answer(mut self, replies: &[Vec<u8>]) -> Answered {
+    fn continue_cursor(self, replies: &[Vec<u8>], reply: &mut ReplyWriter<'_>) -> Answered {
+        let holder = replies.iter().position(|reply| !reply.starts_with(b"-"));
+        let page = replies.get(holder.unwrap_or(0)).ok_or(UNEXPECTED)?;
+        let texts = Raw(page).texts().unwrap_or_default();
+        let [CONTINUE_CURSOR, words @ ..] = &texts[..] else {
+            reply.buffer().extend_from_slice(page);
+            return Ok(None);
+        };
+        let words = words.iter().map(|word| word.to_vec()).collect();
+        Ok(Some(Search { words, holder, ..self }.ask_all(Stage::Parts { has_counts: false }, &[])))
+    }
+
+    pub(super) fn answer(mut self, replies: &[Vec<u8>], reply: &mut ReplyWriter<'_>) -> Answered {
+        if let Stage::Cursor = self.stage {
+            return self.continue_cursor(replies, reply);
+        }
         if let Stage::Unlinks = self.stage {
             raw::check_all(replies)?;
             return Ok(Some(self.unlink_next()));
@@ -107,10 +137,10 @@ impl Search {
             Stage::Parts { .. } => {
                 let parts =
                     replies.iter().map(|reply| Raw(reply).text()).collect::<Result<Vec<_>, _>>()?;
-                let shard = self.shards[self.random % self.shards.len()];
+                let shard = self.holder.unwrap_or(self.shards[self.random % self.shards.len()]);
                 (Combiner::Pass, vec![self.request(shard, SearchRound::Finish, &parts)])
             }
-            Stage::Keys | Stage::Unlinks => self.unlink(&replies)?,
+            Stage::Cursor | Stage::Keys | Stage::Unlinks => self.unlink(&replies)?,
         }))
     }
 
@@ -166,9 +196,14 @@ mod tests {
             stage: Stage::Keys,
             shards: vec![0, 1],
             random: 0,
+            holder: None,
             unlinks: Vec::new(),
         };
-        Ok(search.answer(&replies)?.expect("a round follows").1)
+        let mut out = Vec::new();
+        Ok(search
+            .answer(&replies, &mut ReplyWriter::new(&mut out, wire::resp::reply::Protocol::Resp2))?
+            .expect("a round follows")
+            .1)
     }
 
     #[test]

@@ -162,7 +162,7 @@ impl<'a> Expression<'a> {
 
     /// For the FILTER of an index. An error counts as false.
     pub(crate) fn holds_for(&self, row: &Fields) -> bool {
-        self.holds(row, &mut Allowance { is_over: &|| false, bytes: 0, work: 0 }) == Ok(true)
+        self.holds(row, &mut Allowance::new(&|| false)) == Ok(true)
     }
 
     pub(super) fn holds(&self, row: &Fields, allowance: &mut Allowance<'_>) -> Result<bool> {

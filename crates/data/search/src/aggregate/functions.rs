@@ -48,7 +48,7 @@ static FUNCTIONS: [Function; 31] = [
     function("lower", 1, 1, |it| Ok(of_text(&it[0], |text| text::lowercase(text).into_owned()))),
     function("strlen", 1, 1, |it| Ok(Value::Number(text_of(&it[0])?.len() as f64))),
     function("startswith", 2, 2, |it| {
-        Ok(Value::of_bool(text_of(&it[0])?.starts_with(text_of(&it[1])?)))
+        Ok(Value::of_bool(!it[0].is_null() && text_of(&it[0])?.starts_with(text_of(&it[1])?)))
     }),
     function("contains", 2, 2, contains),
     function("substr", 3, 3, substring),
@@ -191,6 +191,9 @@ fn format(arguments: &[Value]) -> Result<Value> {
 
 /// `split(text, separators, stripped bytes)`
 fn split(arguments: &[Value]) -> Result<Value> {
+    if arguments[0].is_null() {
+        return Ok(Value::Null);
+    }
     let set = |at: usize, default: &[u8]| -> Result<[bool; 256]> {
         let bytes = arguments.get(at).map_or(Ok(default), text_of)?;
         let mut set = [false; 256];

@@ -1,25 +1,34 @@
-//! The steps of FT.AGGREGATE. They run once, on the rows of all shards.
+//! The steps of FT.AGGREGATE. One shard runs them on the rows of all shards, after each shard has [reduced](streaming) its own rows.
 
 mod expression;
 mod functions;
+mod groups;
 mod reduce;
+mod streaming;
 
-use std::collections::HashMap;
+use std::cmp::Ordering;
 use std::ops::Range;
 
 pub(crate) use expression::Expression;
+pub(crate) use groups::Grouped;
+use groups::{Grouping, Groups};
 use reduce::Reducer;
-use store::Temporary;
+use store::{Graveyard, Temporary};
+pub(crate) use streaming::Reduced;
+use streaming::run_local;
 
+use crate::part::Row;
 use crate::request::{Load, NAMES_MAX, not_loaded, parse_limit, parse_loads};
 use crate::schema::Schema;
 use crate::value::{Fields, Name, Value};
 use crate::words::Words;
-use crate::{IsOver, ROWS_BYTES_MAX, Result, TIMEOUT, error, shown};
+use crate::{IsOver, ROWS_BYTES_MAX, ROWS_MAX, Result, TIMEOUT, error, shown};
 
 /// SORTBY keeps this many rows if neither MAX nor LIMIT follows, as in Redis.
 const SORTED_ROWS_DEFAULT: usize = 10;
 const IDLE_MS_MAX: usize = 300_000;
+/// The option with which FT.CURSOR READ repeats the command of a cursor.
+pub(crate) const RESUME: &str = "\0resume";
 
 #[derive(Debug, Default)]
 pub(crate) struct Pipeline<'a> {
@@ -28,7 +37,19 @@ pub(crate) struct Pipeline<'a> {
     pub(crate) loads_all: bool,
     pub(crate) adds_scores: bool,
     steps: Vec<Step<'a>>,
-    cursor: Option<CursorOptions>,
+    pub(crate) cursor: Option<CursorOptions>,
+    /// The command continues a cursor.
+    pub(crate) resumed: Option<Resumed<'a>>,
+}
+
+/// The arguments of [`RESUME`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Resumed<'a> {
+    pub(crate) id: u64,
+    /// The COUNT of FT.CURSOR READ. 0: that of the cursor.
+    count: usize,
+    /// The key of the last row so far.
+    pub(crate) after: &'a [u8],
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +68,7 @@ impl Default for CursorOptions {
 enum Step<'a> {
     Apply(Expression<'a>, Name),
     Filter(Expression<'a>),
-    Group(Vec<&'a [u8]>, Vec<Reducer<'a>>),
+    Group(Grouping<'a>),
     /// Each key with whether its order descends, and the rows to keep.
     Sort(Vec<(&'a [u8], bool)>, Option<Range<usize>>),
     Limit(Range<usize>),
@@ -55,14 +76,10 @@ enum Step<'a> {
 
 /// The result of an aggregation.
 #[derive(Debug)]
-pub struct Rows {
+pub(crate) struct Rows {
     /// Before the last LIMIT.
     pub(crate) total: u64,
-    /// For a cursor, the next row is the last row.
     pub(crate) rows: Temporary<Fields>,
-    pub(crate) cursor: Option<CursorOptions>,
-    /// Of the rows. Counted only for a cursor.
-    pub(crate) bytes: usize,
 }
 
 /// Bounds the time of the steps, and the bytes that the steps add.
@@ -73,7 +90,11 @@ struct Allowance<'a> {
     work: usize,
 }
 
-impl Allowance<'_> {
+impl<'a> Allowance<'a> {
+    fn new(is_over: IsOver<'a>) -> Allowance<'a> {
+        Allowance { is_over, bytes: 0, work: 0 }
+    }
+
     fn work(&mut self, bytes: usize) -> Result<()> {
         self.work += 64 + bytes;
         if self.work > 64 << 10 {
@@ -116,6 +137,13 @@ impl<'a> Pipeline<'a> {
             self.adds_scores = true;
         } else if words.eat("WITHCURSOR") {
             self.cursor = Some(parse_cursor(words)?);
+        } else if words.eat(RESUME) {
+            let mut count = || words.count("the cursor", 0..=i64::MAX as usize);
+            self.resumed = Some(Resumed {
+                id: count()? as u64,
+                count: count()?,
+                after: words.word("the cursor")?,
+            });
         } else if words.eat("LIMIT") {
             // As in Redis, a LIMIT belongs to the SORTBY or LIMIT before it.
             match (parse_limit(words)?, self.steps.last_mut()) {
@@ -152,7 +180,7 @@ impl<'a> Pipeline<'a> {
             while reducers.len() < NAMES_MAX && words.eat("REDUCE") {
                 reducers.push(Reducer::parse(words)?);
             }
-            Step::Group(keys, reducers)
+            Step::Group(Grouping { keys, reducers })
         } else if words.eat("SORTBY") {
             let (mut list, mut keys) = (Words(list(words, "SORTBY")?), Vec::new());
             while !list.is_empty() {
@@ -190,6 +218,16 @@ impl<'a> Pipeline<'a> {
         }
     }
 
+    /// The rows of one page, if a cursor needs only the key of its last row to continue.
+    pub(crate) fn page_rows(&self) -> Option<usize> {
+        let keeps_order =
+            !self.adds_scores && self.steps.iter().all(|step| matches!(step, Step::Apply(..)));
+        let count = self.resumed.map(|resumed| resumed.count).filter(|count| *count > 0);
+        self.cursor
+            .filter(|_| keeps_order)
+            .map(|cursor| count.unwrap_or(cursor.count).min(ROWS_MAX - 1))
+    }
+
     /// The values to read: those of LOAD, and the fields of the schema that a step uses. `distance`: the name of that value.
     pub(crate) fn loads(
         &self,
@@ -204,7 +242,7 @@ impl<'a> Pipeline<'a> {
         for step in &self.steps {
             let used = match step {
                 Step::Apply(expression, _) | Step::Filter(expression) => expression.properties(),
-                Step::Group(keys, reducers) => keys
+                Step::Group(Grouping { keys, reducers }) => keys
                     .iter()
                     .copied()
                     .chain(reducers.iter().flat_map(Reducer::properties))
@@ -221,7 +259,7 @@ impl<'a> Pipeline<'a> {
             }
             match step {
                 Step::Apply(_, name) => _ = known.insert(name),
-                Step::Group(keys, reducers) => {
+                Step::Group(Grouping { keys, reducers }) => {
                     known =
                         keys.iter().copied().chain(reducers.iter().map(|it| &*it.name)).collect();
                     is_grouped = true;
@@ -232,53 +270,73 @@ impl<'a> Pipeline<'a> {
         Ok(loads)
     }
 
+    /// `grouped`: the groups of the shards that have run the first GROUPBY. `rows` come from the other shards, in their order.
     pub(crate) fn run(
         &self,
-        mut rows: Temporary<Fields>,
+        (rows, grouped): (&mut [Row], Vec<Grouped>),
         mut total: u64,
-        is_over: IsOver<'_>,
+        (graveyard, is_over): (&Graveyard, IsOver<'_>),
     ) -> Result<Rows> {
-        let allowance = &mut Allowance { is_over, bytes: 0, work: 0 };
+        let (allowance, mut steps) = (&mut Allowance::new(is_over), &self.steps[..]);
+        let rows = match self.split() {
+            (local, [Step::Group(grouping), rest @ ..]) if !grouped.is_empty() => {
+                let mut groups = Groups::default();
+                grouped
+                    .into_iter()
+                    .try_for_each(|other| grouping.merge(&mut groups, other, allowance))?;
+                for Row { key, fields, .. } in rows {
+                    if run_local(local, fields, allowance)? {
+                        grouping.add(&mut groups, key, fields, allowance)?;
+                    }
+                }
+                let rows = grouping.finish(groups, allowance)?;
+                (steps, total) = (rest, rows.len() as u64);
+                rows
+            }
+            _ => rows.iter_mut().map(|row| std::mem::take(&mut row.fields)).collect(),
+        };
+        let mut rows = graveyard.temporary(rows);
         let keep = |rows: &mut Vec<Fields>, range: Range<usize>| {
             rows.truncate(range.end);
             rows.drain(..range.start.min(rows.len()));
         };
-        for step in &self.steps {
+        for step in steps {
             match step {
-                Step::Apply(expression, name) => {
-                    for row in rows.iter_mut() {
-                        let value = expression.value(row, allowance)?;
-                        row.set(name, allowance.keep(value)?);
+                Step::Apply(..) | Step::Filter(_) => {
+                    let stays =
+                        |row: &mut Fields| run_local(std::slice::from_ref(step), row, allowance);
+                    let mut verdicts =
+                        rows.iter_mut().map(stays).collect::<Result<Vec<_>>>()?.into_iter();
+                    if let Step::Filter(_) = step {
+                        rows.retain(|_| verdicts.next() == Some(true));
+                        total = rows.len() as u64;
                     }
                 }
-                Step::Filter(expression) => {
-                    let verdicts = rows
-                        .iter()
-                        .map(|row| expression.holds(row, allowance))
-                        .collect::<Result<Vec<_>>>()?;
-                    let mut verdicts = verdicts.into_iter();
-                    rows.retain(|_| verdicts.next() == Some(true));
+                Step::Group(grouping) => {
+                    let mut groups = Groups::default();
+                    for (position, row) in (0_u64..).zip(rows.iter()) {
+                        grouping.add(&mut groups, &position.to_be_bytes(), row, allowance)?;
+                    }
+                    *rows = grouping.finish(groups, allowance)?;
                     total = rows.len() as u64;
-                }
-                Step::Group(keys, reducers) => {
-                    let groups = group(&rows, keys, reducers, allowance)?;
-                    (total, *rows) = (groups.len() as u64, groups);
                 }
                 Step::Sort(keys, range) => {
                     allowance.work(rows.len() * keys.len() * 64)?;
-                    rows.sort_by(|a, b| {
-                        let mut orders = keys.iter().map(|(key, is_descending)| {
-                            a.get(key).sort(b.get(key), *is_descending)
-                        });
-                        orders.find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
-                    });
+                    rows.sort_by(|a, b| compare(keys, a, b));
                     keep(&mut rows, self.kept(range.as_ref()));
                 }
                 Step::Limit(range) => keep(&mut rows, range.clone()),
             }
         }
-        Ok(Rows { total, rows, cursor: self.cursor, bytes: 0 })
+        Ok(Rows { total, rows })
     }
+}
+
+/// The order of a SORTBY.
+fn compare(keys: &[(&[u8], bool)], a: &Fields, b: &Fields) -> Ordering {
+    let mut orders =
+        keys.iter().map(|(key, is_descending)| a.get(key).sort(b.get(key), *is_descending));
+    orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
 fn parse_cursor(words: &mut Words<'_, '_>) -> Result<CursorOptions> {
@@ -291,35 +349,4 @@ fn parse_cursor(words: &mut Words<'_, '_>) -> Result<CursorOptions> {
         }
     }
     Ok(options)
-}
-
-/// The groups in the order of their first rows.
-fn group(
-    rows: &[Fields],
-    keys: &[&[u8]],
-    reducers: &[Reducer<'_>],
-    allowance: &mut Allowance<'_>,
-) -> Result<Vec<Fields>> {
-    let mut places = HashMap::with_hasher(foldhash::fast::RandomState::default());
-    let mut groups = Vec::<Vec<&Fields>>::new();
-    for row in rows {
-        let values = Vec::from_iter(keys.iter().map(|key| row.get(key)));
-        allowance.work(values.iter().map(|value| value.bytes()).sum())?;
-        let place = *places.entry(values).or_insert(groups.len());
-        groups.resize(groups.len().max(place + 1), Vec::new());
-        groups[place].push(row);
-    }
-    let names = Vec::from_iter(keys.iter().map(|key| Name::from(*key)));
-    let reduce = |members: Vec<&Fields>| {
-        let mut fields = Fields::default();
-        for name in &names {
-            fields.set(name, allowance.keep(members[0].get(name).clone())?);
-        }
-        for reducer in reducers {
-            allowance.work(64 * members.len())?;
-            fields.set(&reducer.name, allowance.keep(reducer.reduce(&members)?)?);
-        }
-        Ok(fields)
-    };
-    groups.into_iter().map(reduce).collect()
 }

@@ -1,10 +1,46 @@
 //! The functions of REDUCE. All of them are exact, also those that Redis estimates.
+//!
+//! Invariant: a result does not depend on the order in which rows are added and states are merged.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
+
+use foldhash::fast::RandomState;
+use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 use crate::value::{Fields, Name, Value};
 use crate::words::Words;
-use crate::{Result, error, not_built, shown};
+use crate::{Result, not_built, shown};
+
+/// The place of a row among all rows: its key, or its position.
+pub(super) type Rank = Box<[u8]>;
+
+/// What a reducer keeps of the rows of one group.
+#[derive(Debug)]
+pub(super) enum State {
+    Totals(Totals),
+    Numbers(Vec<f64>),
+    /// Each value with its first row.
+    Distinct(HashMap<Value, Rank, RandomState>),
+    /// The best few values, in their order.
+    Picks(Vec<Pick>),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Totals {
+    count: f64,
+    sum: f64,
+    /// The rounding errors of the sum, by Neumaier's method. With this correction, the order of the rows does not show in the result.
+    error: f64,
+    min: f64,
+    max: f64,
+}
+
+#[derive(Debug)]
+pub(super) struct Pick {
+    order: Value,
+    rank: Rank,
+    value: Value,
+}
 
 #[derive(Debug)]
 pub(super) struct Reducer<'a> {
@@ -92,60 +128,197 @@ impl<'a> Reducer<'a> {
         (!matches!(self.function, Function::Count)).then_some(self.property).into_iter().chain(key)
     }
 
-    /// `rows` is not empty.
-    pub(super) fn reduce(&self, rows: &[&Fields]) -> Result<Value> {
-        let values =
-            || rows.iter().map(|row| row.get(self.property)).filter(|value| !value.is_null());
-        let numbers = || values().filter_map(Value::as_number);
-        let mean = || numbers().sum::<f64>() / numbers().count().max(1) as f64;
-        Ok(Value::Number(match self.function {
-            Function::Count => rows.len() as f64,
-            Function::CountDistinct => values().collect::<HashSet<_>>().len() as f64,
-            Function::Sum => numbers().sum(),
-            Function::Min => numbers().reduce(f64::min).unwrap_or(0.0),
-            Function::Max => numbers().reduce(f64::max).unwrap_or(0.0),
-            Function::Average => mean(),
-            Function::Deviation => {
-                let (mean, count) = (mean(), numbers().count());
-                if count < 2 {
-                    0.0
-                } else {
-                    (numbers().map(|it| (it - mean).powi(2)).sum::<f64>() / (count - 1) as f64)
-                        .sqrt()
+    pub(super) fn begin(&self) -> State {
+        match self.function {
+            Function::Count | Function::Sum | Function::Min | Function::Max | Function::Average => {
+                State::Totals(Totals::NONE)
+            }
+            Function::Deviation | Function::Quantile(_) => State::Numbers(Vec::new()),
+            Function::CountDistinct | Function::List => State::Distinct(HashMap::default()),
+            Function::First(_) | Function::Sample(_) => State::Picks(Vec::new()),
+        }
+    }
+
+    /// Returns the bytes by which the state has grown.
+    pub(super) fn add(&self, state: &mut State, rank: &[u8], row: &Fields) -> usize {
+        let value = row.get(self.property);
+        let mut offer = |rank, value, order: &Value| self.offer(state, rank, value, order);
+        let values = value.elements().iter().filter(|value| !value.is_null());
+        match self.function {
+            Function::Count => offer(rank, &Value::Number(0.0), &Value::Null),
+            Function::First(by) => {
+                offer(rank, value, by.map_or(&Value::Null, |(key, _)| row.get(key)))
+            }
+            // A checksum in the place of chance, so that each layout of shards gives the same sample.
+            Function::Sample(_) => {
+                let order = Value::Number(wire::rdb::crc64(rank) as f64);
+                values.map(|value| offer(rank, value, &order)).sum()
+            }
+            Function::List => values.map(|value| offer(rank, value, &Value::Null)).sum(),
+            _ => values.map(|value| offer(&[], value, &Value::Null)).sum(),
+        }
+    }
+
+    fn offer(&self, state: &mut State, rank: &[u8], value: &Value, order: &Value) -> usize {
+        let bytes = size_of::<Rank>() + rank.len() + value.bytes();
+        match state {
+            State::Totals(totals) => {
+                value.as_number().into_iter().for_each(|number| totals.merge(Totals::of(number)));
+                0
+            }
+            State::Numbers(numbers) => {
+                numbers.extend(value.as_number());
+                size_of::<f64>()
+            }
+            State::Distinct(values) => match values.get_mut(value) {
+                Some(first) => {
+                    keep_first(first, rank);
+                    0
                 }
+                None => {
+                    values.insert(value.clone(), rank.into());
+                    bytes
+                }
+            },
+            State::Picks(picks) => {
+                let count = if let Function::Sample(count) = self.function { count } else { 1 };
+                let is_descending = matches!(self.function, Function::First(Some((_, true))));
+                let at = picks.partition_point(|pick| {
+                    let by_row = || (&*pick.rank, &pick.value).cmp(&(rank, value));
+                    pick.order.sort(order, is_descending).then_with(by_row).is_le()
+                });
+                let has_room = picks.len() < count;
+                if at < count {
+                    picks.insert(
+                        at,
+                        Pick { order: order.clone(), rank: rank.into(), value: value.clone() },
+                    );
+                    picks.truncate(count);
+                }
+                if has_room { bytes + order.bytes() } else { 0 }
             }
-            Function::Quantile(share) => {
-                let mut sorted = Vec::from_iter(numbers());
-                sorted.sort_unstable_by(f64::total_cmp);
-                let rank = (share * sorted.len() as f64).ceil() as usize;
-                sorted.get(rank.saturating_sub(1)).copied().unwrap_or(f64::NAN)
+        }
+    }
+
+    /// Adds the result of [`State::encode`]. Returns the bytes by which the state has grown. `None`: the input is malformed.
+    pub(super) fn merge(&self, state: &mut State, input: &mut &[u8]) -> Option<usize> {
+        if let State::Totals(totals) = state {
+            let [count, sum, error, min, max] = [(); 5].map(|()| Value::decode(input)?.as_number());
+            totals.merge(Totals { count: count?, sum: sum?, error: error?, min: min?, max: max? });
+            return Some(0);
+        }
+        let count = take_u64(input)?;
+        let merge = |_| {
+            let (rank, value, order) =
+                (take_bytes(input)?, Value::decode(input)?, Value::decode(input)?);
+            let is_fit =
+                matches!(self.function, Function::First(_)) || !matches!(value, Value::List(_));
+            is_fit.then(|| self.offer(state, rank, &value, &order))
+        };
+        (0..count).map(merge).sum()
+    }
+
+    pub(super) fn finish(&self, state: State) -> Value {
+        match (state, self.function) {
+            (State::Totals(totals), function) => Value::Number(match function {
+                _ if totals.count == 0.0 => 0.0,
+                Function::Sum => totals.sum(),
+                Function::Min => totals.min,
+                Function::Max => totals.max,
+                Function::Average => totals.sum() / totals.count,
+                _ => totals.count,
+            }),
+            (State::Numbers(mut numbers), function) => {
+                numbers.sort_unstable_by(f64::total_cmp);
+                Value::Number(match function {
+                    Function::Quantile(share) => {
+                        let rank = (share * numbers.len() as f64).ceil() as usize;
+                        numbers.get(rank.saturating_sub(1)).copied().unwrap_or(f64::NAN)
+                    }
+                    _ => deviation(&numbers),
+                })
             }
-            Function::List => {
-                let mut seen = HashSet::new();
-                return list_of(values().filter(|value| seen.insert(*value)));
+            (State::Distinct(values), Function::List) => {
+                let mut values =
+                    Vec::from_iter(values.into_iter().map(|(value, rank)| (rank, value)));
+                values.sort_unstable();
+                Value::List(values.into_iter().map(|(_, value)| value).collect())
             }
-            // Evenly spread over the rows, so that each shard layout gives the same sample.
-            Function::Sample(count) => {
-                return list_of(
-                    values().step_by((values().count() / count.max(1)).max(1)).take(count),
-                );
+            (State::Distinct(values), _) => Value::Number(values.len() as f64),
+            (State::Picks(mut picks), Function::First(_)) => {
+                picks.pop().map(|pick| pick.value).unwrap_or_default()
             }
-            Function::First(None) => return Ok(rows[0].get(self.property).clone()),
-            Function::First(Some((key, is_descending))) => {
-                let first = rows.iter().min_by(|a, b| a.get(key).sort(b.get(key), is_descending));
-                return Ok(first.map_or(Value::Null, |row| row.get(self.property).clone()));
+            (State::Picks(picks), _) => {
+                Value::List(picks.into_iter().map(|pick| pick.value).collect())
             }
-        }))
+        }
     }
 }
 
-fn list_of<'v>(values: impl Iterator<Item = &'v Value>) -> Result<Value> {
-    let copy = |value: &Value| {
-        if let Value::List(_) = value {
-            Err(error("a list cannot be part of a list"))
+pub(super) fn keep_first(first: &mut Rank, rank: &[u8]) {
+    if *rank < **first {
+        *first = rank.into();
+    }
+}
+
+fn deviation(numbers: &[f64]) -> f64 {
+    if numbers.len() < 2 {
+        return 0.0;
+    }
+    let mean = numbers.iter().sum::<f64>() / numbers.len() as f64;
+    (numbers.iter().map(|it| (it - mean).powi(2)).sum::<f64>() / (numbers.len() - 1) as f64).sqrt()
+}
+
+impl Totals {
+    /// The least and the greatest of NaN and a number are that number.
+    const NONE: Totals = Totals { count: 0.0, sum: 0.0, error: 0.0, min: f64::NAN, max: f64::NAN };
+
+    fn of(number: f64) -> Totals {
+        Totals { count: 1.0, sum: number, error: 0.0, min: number, max: number }
+    }
+
+    fn merge(&mut self, other: Totals) {
+        let (large, small) = if self.sum.abs() < other.sum.abs() {
+            (other.sum, self.sum)
         } else {
-            Ok(value.clone())
+            (self.sum, other.sum)
+        };
+        self.count += other.count;
+        self.sum = large + small;
+        self.error += other.error + (large - self.sum + small);
+        (self.min, self.max) = (self.min.min(other.min), self.max.max(other.max));
+    }
+
+    fn sum(&self) -> f64 {
+        if self.sum.is_finite() { self.sum + self.error } else { self.sum }
+    }
+}
+
+impl State {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let put = |out: &mut Vec<u8>, rank: &[u8], value: &Value, order: &Value| {
+            put_bytes(out, rank);
+            value.encode(out);
+            order.encode(out);
+        };
+        match self {
+            &State::Totals(Totals { count, sum, error, min, max }) => {
+                [count, sum, error, min, max]
+                    .into_iter()
+                    .for_each(|it| Value::Number(it).encode(out));
+            }
+            State::Numbers(numbers) => {
+                put_u64(out, numbers.len() as u64);
+                numbers.iter().for_each(|it| put(out, &[], &Value::Number(*it), &Value::Null));
+            }
+            State::Distinct(values) => {
+                put_u64(out, values.len() as u64);
+                values.iter().for_each(|(value, rank)| put(out, rank, value, &Value::Null));
+            }
+            State::Picks(picks) => {
+                put_u64(out, picks.len() as u64);
+                picks.iter().for_each(|pick| put(out, &pick.rank, &pick.value, &pick.order));
+            }
         }
-    };
-    values.map(copy).collect::<Result<_>>().map(Value::List)
+    }
 }

@@ -36,7 +36,7 @@ use numbers::Numbers;
 pub(crate) use numbers::distance as geo_distance;
 pub use scores::Counts;
 pub use select::Selection;
-pub(crate) use select::{Hit, Order};
+pub(crate) use select::{Hit, Hits, Order};
 use terms::Terms;
 use vectors::Vectors;
 

@@ -1,12 +1,15 @@
 //! Chooses the hits of a query from an index alone, so that another thread can do this work.
 
 use std::cmp::Ordering;
+use std::ops::Bound;
 
 use roaring::RoaringBitmap;
 
 use super::budget::{Budget, Halt};
+use super::matching::keep;
 use super::vectors::Within;
 use super::{Counts, Id, Index, Key, Values};
+use crate::aggregate::Reduced;
 use crate::query::{Node, Query};
 use crate::schema::{Field, FieldKind, Schema};
 use crate::value::Value;
@@ -18,6 +21,8 @@ pub struct Selection {
     pub(crate) query: Query,
     /// INKEYS.
     pub(crate) keys: Option<Vec<Vec<u8>>>,
+    /// Only greater keys are hits. The order must be that of the keys.
+    pub(crate) after: Option<Vec<u8>>,
     pub(crate) order: Order,
     /// The number of hits that can reach the reply. `None`: all hits.
     pub(crate) wanted: Option<usize>,
@@ -29,6 +34,8 @@ pub struct Selection {
     pub only_counts: bool,
     /// FT.TAGVALS: the hits are the tags of this field, and no documents.
     pub(crate) tags_of: Option<usize>,
+    /// The rows are reduced while they are read, so their number has no limit.
+    pub(crate) reduced: Option<Reduced>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,9 +56,42 @@ pub(crate) enum Order {
 #[derive(Debug, Default)]
 pub(crate) struct Selected {
     pub(crate) total: u64,
-    pub(crate) hits: Vec<Hit>,
+    pub(crate) hits: Hits,
     /// Only if nothing else was asked for.
     pub(crate) counts: Option<Counts>,
+}
+
+/// A list for each part of a hit. A list that the query does not use is empty, so a plain hit takes 16 bytes.
+#[derive(Debug, Default)]
+pub(crate) struct Hits {
+    keys: Vec<Key>,
+    scores: Vec<f64>,
+    /// The score of all hits, if `scores` is empty.
+    plain_score: f64,
+    distances: Vec<Option<f32>>,
+    sort_keys: Vec<Value>,
+}
+
+impl Hits {
+    pub(crate) fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<Hit> {
+        Some(Hit {
+            key: self.keys.pop()?,
+            score: self.scores.pop().unwrap_or(self.plain_score),
+            distance: self.distances.pop().flatten(),
+            sort_key: self.sort_keys.pop().unwrap_or_default(),
+        })
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.keys.capacity() * size_of::<Key>()
+            + self.scores.capacity() * size_of::<f64>()
+            + self.distances.capacity() * size_of::<Option<f32>>()
+            + self.sort_keys.capacity() * size_of::<Value>()
+    }
 }
 
 #[derive(Debug)]
@@ -131,33 +171,38 @@ impl Index {
         };
         selected.total = matches.len();
         let candidates = self.best(selection, matches, budget)?;
-        if candidates.len() > ROWS_MAX {
+        if candidates.len() > ROWS_MAX && selection.reduced.is_none() {
             let text = format_args!(
                 "the query reads more than {ROWS_MAX} documents of a shard. Use a narrower query, or sort by a field with SORTABLE"
             );
             return Err(Halt::Refused(error(text)));
         }
         budget.spend(32 * candidates.len())?;
-        let hit = |Candidate { id, score, distance }| {
-            let sort_key = match selection.order {
-                Order::Column { field, .. } => self.sort_key(field, id),
-                _ => Value::Null,
-            };
-            Hit { key: self.key(id).clone(), score, distance, sort_key }
-        };
-        Ok(Selected { hits: candidates.into_iter().map(hit).collect(), ..selected })
+        let each = candidates.iter();
+        let keys = each.clone().map(|it| self.key(it.id).clone()).collect();
+        let mut hits = Hits { keys, plain_score: self.schema.score, ..Hits::default() };
+        if selection.has_scores {
+            hits.scores = each.clone().map(|it| it.score).collect();
+        }
+        if query.probe.is_some() {
+            hits.distances = each.clone().map(|it| it.distance).collect();
+        }
+        if let Order::Column { field, .. } = selection.order {
+            hits.sort_keys = each.map(|it| self.sort_key(field, it.id)).collect();
+        }
+        Ok(Selected { hits, ..selected })
     }
 
     /// The distinct values of a tag field in served slots.
-    fn tags(&self, field: usize, budget: &mut Budget<'_>) -> Result<Vec<Hit>, Halt> {
-        let mut hits = Vec::new();
+    fn tags(&self, field: usize, budget: &mut Budget<'_>) -> Result<Hits, Halt> {
+        let mut hits = Hits::default();
         for tag in self.terms(field).all_among(&self.visible) {
             if hits.len() == ROWS_MAX {
                 let text = format_args!("the field has more than {ROWS_MAX} tags at a shard");
                 return Err(Halt::Refused(error(text)));
             }
             budget.spend(64)?;
-            hits.push(Hit { key: tag.into(), score: 0.0, distance: None, sort_key: Value::Null });
+            hits.keys.push(tag.into());
         }
         Ok(hits)
     }
@@ -202,8 +247,11 @@ impl Index {
         let is_dense =
             matches.len().saturating_pow(2) > self.len().saturating_mul(8 * wanted as u64);
         if wanted == 0 || *order == Order::Score && !has_scores && is_dense {
-            matches = self.first_by_key(&matches, wanted, budget)?;
+            matches = self.first_by_key(&matches, selection.after.as_deref(), wanted, budget)?;
+        } else if let Some(after) = &selection.after {
+            matches = keep(&matches, budget, |id| (**self.key(id) > after[..], 8))?;
         }
+        budget.expect(matches.len())?;
         budget.spend(matches.len() as usize)?;
         let ids = Vec::from_iter(&matches);
         let scores = match (has_scores, &selection.counts) {
@@ -245,10 +293,12 @@ impl Index {
     fn first_by_key(
         &self,
         matches: &RoaringBitmap,
+        after: Option<&[u8]>,
         count: usize,
         budget: &mut Budget<'_>,
     ) -> Result<RoaringBitmap, Halt> {
-        let (mut ids, mut found) = (self.ids.values(), Vec::new());
+        let later = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let (mut ids, mut found) = (self.ids.range::<[u8], _>(later).map(|(_, id)| id), Vec::new());
         while found.len() < count
             && let Some(id) = ids.next()
         {

@@ -134,3 +134,28 @@ fn a_graph_finds_long_vectors_by_each_metric_and_far_from_the_origin() {
         assert!(recall >= 0.95, "{recall} in {space:?}");
     }
 }
+
+#[test]
+fn copies_of_a_vector_are_all_found_and_hide_no_other_documents() {
+    let (rng, mut shards) = (&mut Rng::new(1), SHORT.shards(1, "HNSW", GRAPH));
+    let common = Vec::from_iter((0..10).map(|_| SHORT.vector(rng)));
+    let vectors = Vec::from_iter(
+        (0..COUNT)
+            .map(|at| if at % 4 == 0 { common[at % 40 / 4].clone() } else { SHORT.vector(rng) }),
+    );
+    for (at, vector) in vectors.iter().enumerate() {
+        shards.put(&at.to_string(), &[("v", &bytes(vector))]);
+    }
+    let mut nearest = |vector: &[f32], count: usize| {
+        let (query, options) = (
+            format!("*=>[KNN {count} @v $v EF_RUNTIME {EFFORT}]"),
+            "NOCONTENT LIMIT 0 99 DIALECT 2 PARAMS 2 v",
+        );
+        let found = shards.ask(Kind::Search, &query, options, &[&bytes(vector)]).unwrap();
+        Vec::from_iter(found[1..].iter().map(|key| key.parse::<usize>().unwrap()))
+    };
+    let copies = nearest(&common[0], COUNT / 40);
+    assert!(copies.len() == COUNT / 40 && copies.iter().all(|at| at % 40 == 0), "{copies:?}");
+    let missed = (1..COUNT).step_by(8).filter(|at| nearest(&vectors[*at], 1) != [*at]).count();
+    assert!(missed <= 8, "{missed} of 400");
+}

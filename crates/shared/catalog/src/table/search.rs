@@ -47,7 +47,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("ft.alter", -6, &[F::Write, F::Denyoom], &[C::Search])
         .docs(
             "1.0.0",
-            "O(1). The index is built again in the background.",
+            "O(1). The new fields are read in the background.",
             "Adds fields to an index.",
         )
         .arguments(&[
@@ -79,6 +79,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .docs("1.1.0", "O(1)", "Removes a cursor.")
         .arguments(&[string("index"), integer("cursor")]),
     row("ft.cursor|read", -4, &[F::Readonly], &[C::Search])
+        .properties(&[P::Searches])
         .docs(
             "1.1.0",
             "O(N) where N is the number of returned rows.",

@@ -9,7 +9,7 @@ use net::Wake;
 use search::IsOver;
 
 /// Several threads let a short step pass a long step.
-const THREADS_MAX: usize = 4;
+pub(super) const THREADS_MAX: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;
 

@@ -102,10 +102,12 @@ fn begin_wait(cx: &mut NodeContext<'_>, index: u64, timeout_ms: Option<u64>) -> 
         let now = awake_clock();
         Wait {
             client: cx.command.session.id,
+            began: now,
             until: now.plus(timeout),
             parked_at: now,
             index,
             is_repeated: false,
+            is_long: false,
             stage: Stage::Begin,
             graveyard: cx.command.keys.store().graveyard().clone(),
             memory: cx.command.keys.store_mut().query_memory(),

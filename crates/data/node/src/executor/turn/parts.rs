@@ -132,7 +132,7 @@ impl Executor {
                     .is_some_and(|it| it.command.spec.group == Group::Search)
             });
             let begin = awake_clock();
-            for token in self.node.searches.ready(&self.node.env, begin) {
+            for token in self.node.searches.ready(&self.node.env, &self.keys, begin) {
                 self.node.searches.resumed = self.node.searches.waits.remove(&token);
                 self.context().rerun(token);
                 // A lock of a transaction may have kept the command from running.

@@ -10,8 +10,9 @@ use crate::data::keyspace::Keyspace;
 use crate::persistence::checkpoint::Saving;
 use crate::server::node::Node;
 
-/// The parts of the state that clients change: the newest op, the number of requests to change settings, and checkpoints.
-type Summary = (u64, u64, Saving);
+/// The parts of the state that clients change: the newest op, the number of requests to change settings, checkpoints, and
+/// whether the indexes have a debt.
+type Summary = (u64, u64, Saving, bool);
 
 /// The agent's connection, and the state that the agent knows.
 #[derive(Debug)]
@@ -24,7 +25,12 @@ pub(crate) struct StateWatch {
 impl Node {
     fn summary(&self, keys: &Keyspace) -> Summary {
         let requests = self.instance.as_ref().map_or(0, |it| it.wishes_made);
-        (keys.newest_op(), requests, self.checkpointer.saving)
+        (
+            keys.newest_op(),
+            requests,
+            self.checkpointer.saving,
+            self.searches.debt(keys).is_some_and(|debt| debt.is_noticeable()),
+        )
     }
 
     pub(crate) fn watch_state(&mut self, agent: &Session, keys: &Keyspace) {

@@ -33,9 +33,22 @@ fn fill(client: &mut Client) {
     (0..DOCUMENTS).for_each(|_| assert_eq!(client.hear(), ok()));
 }
 
-fn answers(client: &mut Client) -> [Response; 5] {
+/// The replies to the queries, and the pages of a cursor with a position and of a cursor with rows.
+fn answers(client: &mut Client) -> Vec<Response> {
     client.ask_all(&QUERIES);
-    QUERIES.map(|_| client.hear())
+    let mut answers = Vec::from(QUERIES.map(|_| client.hear()));
+    for steps in ["LOAD 1 @price", "GROUPBY 1 @price"] {
+        let mut command = format!("FT.AGGREGATE shop * {steps} WITHCURSOR COUNT 150");
+        for is_last in [false, false, false, true] {
+            let reply = client.say(&command);
+            let Array(parts) = &reply else { panic!("{command}: {reply:?}") };
+            let [page, Integer(cursor)] = &parts[..] else { panic!("{command}: {reply:?}") };
+            assert_eq!(*cursor == 0, is_last, "{command}");
+            answers.push(page.clone());
+            command = format!("FT.CURSOR READ items {cursor}");
+        }
+    }
+    answers
 }
 
 #[test]
@@ -68,6 +81,9 @@ fn shards_give_the_answers_of_one_server_through_scaling_failover_and_a_clone() 
     site.run_line("instance clone default copy");
     check("copy", "a clone");
 
+    // A new instance has the rules of Unicode from its first moment.
+    let info = instance.client().say("FT.INFO items");
+    assert_eq!(info.get("text_rules"), Some(&text("unicode")), "{info:?}");
     let shown = site.rest().get("/v1/instances/default/value?key=item:7&path=$.price").good();
     assert!(shown.to_string().contains("\"7\""), "{shown}");
     let mut direct = Client::connect(&instance.masters()[0]).unwrap();

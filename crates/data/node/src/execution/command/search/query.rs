@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use base::Awake;
 use catalog::KeyFlag;
-use catalog::routing::{PARTS_DO_NOT_FIT, SearchRound};
+use catalog::routing::{CONTINUE_CURSOR, PARTS_DO_NOT_FIT, SearchRound};
 use search::{
-    Halt, IsOver, Kind, Opened, Part, Progress, Reader, Request, Schema, Status, resolve,
+    Finisher, Halt, IsOver, Kind, Opened, Part, Peers, Progress, Reader, Request, Status, resolve,
 };
-use store::Graveyard;
 use store::indexes::QueryMemory;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::{
-    Call, await_index, begin_wait, check_rights, collect, hand_over, may_park, park, send,
-    steady_grouping,
+    Call, NEEDS_PROXY, await_index, begin_wait, check_rights, collect, hand_over, may_park, park,
+    send, steady_grouping,
 };
 use crate::basics::clock::awake_clock;
 use crate::clients::searches::{SLICE, Stage, Wait};
@@ -26,6 +25,9 @@ const SHORT_ANSWER_BYTES_MAX: usize = 128 << 10;
 const KEPT_VALUE_BYTES_MAX: usize = 1 << 20;
 /// Libraries compare the error of FT.INFO with these words.
 const UNKNOWN_INDEX: ErrorReply = ErrorReply::new("Unknown index name");
+const NO_ROOM: ErrorReply = ErrorReply::new(
+    "ERR Timeout limit was reached while other queries used the memory for queries. Send fewer large queries at once, or use a larger TIMEOUT",
+);
 
 /// An index that the user may read.
 fn open(cx: &mut NodeContext<'_>, args: &Args<'_>, name: &[u8]) -> Result<Opened, Stop> {
@@ -34,11 +36,11 @@ fn open(cx: &mut NodeContext<'_>, args: &Args<'_>, name: &[u8]) -> Result<Opened
     check_rights(cx, args, &index.schema, KeyFlag::Access).map(|()| index)
 }
 
-/// A parsed command, and the schema of the index that the command reads.
+/// A parsed command, and the index that the command reads.
 struct Query<'q> {
     call: &'q Call<'q>,
     request: &'q Request<'q>,
-    schema: Arc<Schema>,
+    index: Opened,
 }
 
 /// The rows of an answer.
@@ -51,60 +53,80 @@ enum Input {
 
 /// All that an answer needs beside its rows.
 struct Answer {
-    kind: Kind,
-    /// The own name of the index, and the checksum of its definition.
-    index: (Vec<u8>, u64),
-    schema: Arc<Schema>,
+    finisher: Finisher,
     protocol: Protocol,
-    graveyard: Graveyard,
     /// A proxy has asked for the part of this shard.
     is_part: bool,
 }
 
 pub(super) fn run(cx: &mut NodeContext<'_>, args: &Args<'_>, kind: Kind) -> CmdResult {
-    let call = &Call::of(cx, args)?;
+    run_call(cx, args, &Call::of(cx, args)?, kind)
+}
+
+fn run_call(cx: &mut NodeContext<'_>, args: &Args<'_>, call: &Call<'_>, kind: Kind) -> CmdResult {
     let (request, db) = (&Request::parse(kind, &call.words)?, cx.command.keys.db());
     if kind == Kind::Info && resolve(cx.command.keys.store().db(db), request.index).is_err() {
         return Err(UNKNOWN_INDEX.into());
     }
-    let Opened { id, serial, schema } = open(cx, args, request.index)?;
-    let (query, mut wait) =
-        (Query { call, request, schema }, begin_wait(cx, serial, request.timeout_ms));
-    let memory = wait.memory.clone();
+    let index = open(cx, args, request.index)?;
+    let mut wait = begin_wait(cx, index.serial, request.timeout_ms);
+    let (query, memory) = (Query { call, request, index }, wait.memory.clone());
     loop {
         let next = match &mut wait.stage {
             Stage::Selecting(task) | Stage::Answering(task) => collect(task, wait.until)?,
             Stage::Reading(_) => memory.measure(|| query.read(cx, &mut wait))?,
             Stage::Answered(..) => break,
-            Stage::Begin | Stage::Deleting(_) => memory.measure(|| query.begin(cx, &wait))?,
+            Stage::Begin | Stage::Deleting(_) => memory.measure(|| query.begin(cx, &mut wait))?,
         };
         let Some(next) = next else { return Err(park(cx, wait)) };
+        // After a step in a thread, the budget decides when reading goes on.
+        let must_ask = wait.is_long
+            && matches!((&wait.stage, &next), (Stage::Answering(_), Stage::Reading(_)));
         wait.stage = next;
-    }
-    match std::mem::take(&mut wait.stage) {
-        Stage::Answered(_, Some(rows)) => {
-            let moment = (cx.command.keys.rng().next_u64(), cx.command.keys.now());
-            cx.node.searches.cursors.open(id, rows, moment, &mut cx.command.reply)?;
+        if must_ask {
+            return Err(park(cx, wait));
         }
-        Stage::Answered(reply, None) => send(cx, reply),
-        _ => unreachable!("the loop ends with an answer"),
     }
+    let Stage::Answered(reply, rest) = std::mem::take(&mut wait.stage) else {
+        unreachable!("the loop ends with an answer")
+    };
+    if let Some(rest) = rest {
+        cx.node.searches.cursors.keep(
+            query.index.id,
+            *rest,
+            cx.command.keys.now(),
+            &mut cx.command.reply,
+        )?;
+    }
+    send(cx, reply);
     Ok(())
+}
+
+/// Marks a query as long. Returns whether the budget lets the query begin.
+fn is_admitted(cx: &NodeContext<'_>, wait: &mut Wait) -> Result<bool, Stop> {
+    wait.is_long = true;
+    match cx.node.searches.budget(&cx.node.env, cx.command.keys).admits() {
+        false if awake_clock() >= wait.until => Err(NO_ROOM.into()),
+        admits => Ok(admits),
+    }
 }
 
 /// Each step returns the next stage. `None`: the command must be parked.
 impl Query<'_> {
-    fn begin(&self, cx: &mut NodeContext<'_>, wait: &Wait) -> Result<Option<Stage>, Stop> {
+    fn begin(&self, cx: &mut NodeContext<'_>, wait: &mut Wait) -> Result<Option<Stage>, Stop> {
         let Query { call, request, .. } = *self;
-        if call.round == Some(SearchRound::Finish) {
+        let is_finish = call.round == Some(SearchRound::Finish);
+        let is_long =
+            wait.is_long || is_finish && decoded_bytes(&call.messages) > SHORT_ANSWER_BYTES_MAX;
+        if is_long && may_park(cx) && !is_admitted(cx, wait)? {
+            return Ok(None);
+        } else if is_finish {
             let parts = call.messages.iter().map(|message| message.to_vec()).collect();
             return self.answer(cx, Input::Parts(parts), wait).map(Some);
         }
-        let selection = match request.kind {
-            Kind::Info => None,
-            _ => Some(self.selection()?),
-        };
-        let fields = selection.as_ref().map(|selection| selection.fields_needed(&self.schema));
+        let selection = (request.kind != Kind::Info).then(|| self.selection(cx)).transpose()?;
+        let fields =
+            selection.as_ref().map(|selection| selection.fields_needed(&self.index.schema));
         let is_enough = |status: &Status| match fields {
             None => status.is_current || status.build.is_some(),
             Some(fields) => status.is_current && fields <= status.index.filled_fields(),
@@ -116,7 +138,8 @@ impl Query<'_> {
         let keys = &*cx.command.keys;
         let resolved = resolve(keys.store().db(keys.db()), request.index)?;
         let Some(selection) = selection else {
-            let mut part = Part::of_info(&resolved, &status);
+            let mut part =
+                Part::of_info(&resolved, &status, cx.node.searches.cursors.counts(self.index.id));
             part.grouping = grouping;
             return self.answer(cx, Input::Info(part), wait).map(Some);
         };
@@ -126,6 +149,7 @@ impl Query<'_> {
         let is_trial = until < wait.until;
         match reader.select(&index, is_trial, &|| awake_clock() >= until) {
             Ok(()) => Ok(Some(Stage::Reading(reader))),
+            Err(Halt::Overtime) if is_trial && !is_admitted(cx, wait)? => Ok(None),
             Err(Halt::Overtime) if is_trial => {
                 self.keep_values(cx, &mut reader, wait.is_repeated, &wait.memory)?;
                 let task = hand_over(cx, wait, move |is_over| {
@@ -138,8 +162,17 @@ impl Query<'_> {
         }
     }
 
-    fn selection(&self) -> Result<search::Selection, ErrorReply> {
-        let mut selection = self.request.selection(&self.schema)?;
+    fn selection(&self, cx: &NodeContext<'_>) -> Result<search::Selection, ErrorReply> {
+        let is_current = cx.command.keys.has_unicode_search;
+        let peers = match self.call.round {
+            None => Peers::CURRENT,
+            // The data browser sends rounds too, but does not continue at a position.
+            Some(_) => Peers {
+                merge_groups: is_current,
+                follow_positions: is_current && cx.command.session.is_proxied,
+            },
+        };
+        let mut selection = self.request.selection(&self.index.schema, peers)?;
         if self.call.round.is_some() && selection.needs_counts() {
             selection.only_counts = self.call.messages.is_empty();
             if !selection.only_counts {
@@ -167,55 +200,85 @@ impl Query<'_> {
     }
 
     fn read(&self, cx: &mut NodeContext<'_>, wait: &mut Wait) -> Result<Option<Stage>, Stop> {
+        let Stage::Reading(mut reader) = std::mem::take(&mut wait.stage) else {
+            unreachable!("the caller checks")
+        };
         let (until, keys) = (slice_end(cx, wait), &*cx.command.keys);
-        let Stage::Reading(reader) = &mut wait.stage else { unreachable!("the caller checks") };
-        match reader.read(keys.store().db(keys.db()), &|| awake_clock() >= until)? {
-            Progress::Done => {
-                let Stage::Reading(reader) = std::mem::take(&mut wait.stage) else {
-                    unreachable!("the stage is the same")
-                };
-                return self.answer(cx, Input::Hits(reader), wait).map(Some);
-            }
-            _ if awake_clock() >= wait.until => return Err(search::TIMEOUT.into()),
-            Progress::Unfinished => self.keep_values(cx, reader, wait.is_repeated, &wait.memory)?,
-            Progress::Outdated => {
-                wait.is_repeated = true;
-                wait.restart();
-            }
+        let progress = reader.read(keys.store().db(keys.db()), &|| awake_clock() >= until);
+        if progress == Ok(Progress::Done) {
+            return self.answer(cx, Input::Hits(reader), wait).map(Some);
+        } else if progress == Ok(Progress::Batch) && !may_park(cx) {
+            reader.reduce(self.request, &|| awake_clock() >= until)?;
+            return Ok(Some(Stage::Reading(reader)));
+        }
+        self.keep_values(cx, &mut reader, wait.is_repeated, &wait.memory)?;
+        // From here on, the wait frees the reader in the background.
+        wait.stage = Stage::Reading(reader);
+        let progress = progress?;
+        if awake_clock() >= wait.until {
+            return Err(search::TIMEOUT.into());
+        }
+        wait.is_repeated |= progress == Progress::Outdated;
+        if progress == Progress::Outdated || !wait.is_long && !is_admitted(cx, wait)? {
+            wait.restart();
+        } else if progress == Progress::Batch
+            && let Stage::Reading(mut reader) = std::mem::take(&mut wait.stage)
+        {
+            let reduce = move |request: &Request<'_>, is_over: IsOver<'_>| {
+                reader.reduce(request, is_over).map(|()| Stage::Reading(reader))
+            };
+            return self.in_thread(cx, wait, reduce).map(Some);
         }
         Ok(None)
     }
 
+    /// Hands a step to a thread, which parses the request again.
+    fn in_thread(
+        &self,
+        cx: &mut NodeContext<'_>,
+        wait: &Wait,
+        step: impl FnOnce(&Request<'_>, IsOver<'_>) -> Result<Stage, ErrorReply> + Send + 'static,
+    ) -> Result<Stage, Stop> {
+        let (kind, words) =
+            (self.request.kind, Vec::from_iter(self.call.words.iter().map(|word| word.to_vec())));
+        let task = hand_over(cx, wait, move |is_over| {
+            let words = Vec::from_iter(words.iter().map(Vec::as_slice));
+            step(&Request::parse(kind, &words)?, is_over)
+        });
+        Ok(Stage::Answering(task?))
+    }
+
     fn answer(&self, cx: &mut NodeContext<'_>, input: Input, wait: &Wait) -> Result<Stage, Stop> {
-        let keys = &*cx.command.keys;
+        let (random, keys) = (cx.command.keys.rng().next_u64(), &*cx.command.keys);
         let resolved = resolve(keys.store().db(keys.db()), self.request.index)?;
-        let answer = Answer {
-            kind: self.request.kind,
-            index: (resolved.name.to_vec(), resolved.checksum()),
-            schema: Arc::clone(&self.schema),
-            protocol: cx.command.reply.protocol(),
+        let finisher = Finisher {
+            name: resolved.name.to_vec(),
+            checksum: resolved.checksum(),
+            schema: Arc::clone(&self.index.schema),
             graveyard: wait.graveyard.clone(),
-            is_part: self.call.round == Some(SearchRound::Part),
+            random,
+            spent: awake_clock().since(wait.began),
         };
-        let bytes = match &input {
-            Input::Info(_) => 0,
-            Input::Hits(reader) => reader.bytes(),
-            // Decoded rows take about four times the memory of their message.
-            Input::Parts(parts) => parts.iter().map(|part| 4 * part.len()).sum(),
+        let is_part = self.call.round == Some(SearchRound::Part);
+        let answer = Answer { finisher, protocol: cx.command.reply.protocol(), is_part };
+        let (bytes, is_reducing) = match &input {
+            Input::Info(_) => (0, false),
+            Input::Hits(reader) => (reader.bytes(), reader.is_reducing()),
+            Input::Parts(parts) => (decoded_bytes(parts), false),
         };
         // Even few rows can take long in the expressions of an aggregation.
-        let has_steps = answer.kind == Kind::Aggregate && !answer.is_part;
+        let has_steps = is_reducing || self.request.kind == Kind::Aggregate && !is_part;
         if !may_park(cx) || bytes <= SHORT_ANSWER_BYTES_MAX && !has_steps {
             let until = wait.until;
             return Ok(answer.make(self.request, input, &|| awake_clock() >= until)?);
         }
-        let words = Vec::from_iter(self.call.words.iter().map(|word| word.to_vec()));
-        let task = hand_over(cx, wait, move |is_over| {
-            let words = Vec::from_iter(words.iter().map(Vec::as_slice));
-            answer.make(&Request::parse(answer.kind, &words)?, input, is_over)
-        });
-        Ok(Stage::Answering(task?))
+        self.in_thread(cx, wait, move |request, is_over| answer.make(request, input, is_over))
     }
+}
+
+/// Decoded rows take about four times the memory of their message.
+fn decoded_bytes(messages: &[impl AsRef<[u8]>]) -> usize {
+    messages.iter().map(|message| 4 * message.as_ref().len()).sum()
 }
 
 /// A command that cannot be parked has only one slice.
@@ -238,7 +301,7 @@ impl Answer {
                 if reader.has_only_counts() {
                     reply.array(1);
                 }
-                vec![reader.into_part()]
+                vec![reader.into_part(request, is_over)?]
             }
             Input::Parts(parts) => fitting_parts(&parts)?,
         };
@@ -246,28 +309,42 @@ impl Answer {
             parts.iter().for_each(|part| reply.bulk(&part.encode()));
             return Ok(Stage::Answered(out, None));
         }
-        let index = (&self.index.0[..], self.index.1, &*self.schema);
-        let rows = search::finish(request, index, parts, (&self.graveyard, is_over), reply)?;
-        Ok(Stage::Answered(out, rows))
+        let rest = search::finish(request, &self.finisher, parts, is_over, reply)?;
+        Ok(Stage::Answered(out, rest.map(Box::new)))
     }
 }
 
 /// The parts in the messages of a round.
 fn fitting_parts(messages: &[impl AsRef<[u8]>]) -> Result<Vec<Part>, ErrorReply> {
     let parts = messages.iter().map(|it| Part::decode(it.as_ref())).collect::<Option<Vec<_>>>();
-    let parts = parts.ok_or(ErrorReply::new("ERR the part of a shard is malformed"))?;
+    let parts = parts.ok_or(search::MALFORMED_PART)?;
     if Part::fit(&parts) { Ok(parts) } else { Err(PARTS_DO_NOT_FIT) }
 }
 
 /// `FT.CURSOR READ index cursor [COUNT count]`
 pub(super) fn read_cursor(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let index = open(cx, args, args.key(2))?.id;
-    Ok(cx.node.searches.cursors.read(
-        index,
-        &args.from(3),
-        cx.command.keys.now(),
-        &mut cx.command.reply,
-    )?)
+    let (now, reply) = (cx.command.keys.now(), &mut cx.command.reply);
+    let Some(rest) = cx.node.searches.cursors.read(index, &args.from(3), now, reply)? else {
+        return Ok(());
+    };
+    let words = Vec::from_iter([args.key(2)].into_iter().chain(rest.iter().map(Vec::as_slice)));
+    if cx.command.keys.serves_all_slots() {
+        return run_call(
+            cx,
+            args,
+            &Call { round: None, messages: Vec::new(), words },
+            Kind::Aggregate,
+        );
+    } else if !cx.command.session.is_proxied {
+        return Err(NEEDS_PROXY.into());
+    }
+    cx.command.reply.array(2 + words.len());
+    [CONTINUE_CURSOR, b"FT.AGGREGATE"]
+        .iter()
+        .chain(&words)
+        .for_each(|word| cx.command.reply.bulk(word));
+    Ok(())
 }
 
 /// `FT.CURSOR DEL index cursor`
