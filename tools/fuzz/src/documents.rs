@@ -57,8 +57,14 @@ pub(crate) fn search(data: &[u8]) {
         rig.call(&[b"JSON.SET", b"d", b"$", DOCUMENT]);
         rig.call(&words("HSET a s red-lamp n 1 t x,y g 13.4,52.5 v ab"));
         rig.call(&words("HSET b s lamps n -2.5 v cd"));
-        for head in ["FT.SEARCH h", "FT.SEARCH j", "FT.AGGREGATE h", "FT.CREATE new", "FT.INFO new"]
-        {
+        for head in [
+            "FT.SEARCH h",
+            "FT.SEARCH j",
+            "FT.AGGREGATE h",
+            "FT.HYBRID h SEARCH",
+            "FT.CREATE new",
+            "FT.INFO new",
+        ] {
             rig.call(&[&words(head)[..], &rest].concat());
         }
     });
@@ -72,7 +78,10 @@ pub(crate) fn search_seeds() -> Vec<Vec<u8>> {
         "*;LOAD;2;@n;@s;APPLY;format(\"%s\", substr(upper(@s), 1, -1));AS;u;FILTER;(@n ^ 2 % 3 > -1) && !exists(@u)",
         "*;LOAD;1;@n;APPLY;parsetime(timefmt(@n, \"%Y-%m-%d %j %-H %.3f %z\"), \"%Y-%m-%d %j %H %.3f %z\");AS;t",
         "*;GROUPBY;1;@t;REDUCE;QUANTILE;2;@n;0.5;REDUCE;FIRST_VALUE;3;@s;BY;@n;AS;f;SORTBY;2;@f;DESC;MAX;3;WITHCURSOR;COUNT;1",
-        "ON;HASH;PREFIX;1;a;STOPWORDS;1;red;SCHEMA;s;TEXT;WEIGHT;2;v;VECTOR;HNSW;8;TYPE;UINT8;DIM;2;DISTANCE_METRIC;IP;M;4",
+        "lamp;SCORER;TFIDF;YIELD_SCORE_AS;a;VSIM;@v;$v;KNN;2;K;2;FILTER;1;@n>0;COMBINE;LINEAR;2;ALPHA;1;LOAD;1;@n;PARAMS;2;v;ab",
+        "(red “lamp” 灯光)=>{$slop: 1};INORDER;LANGUAGE;greek;HIGHLIGHT;FIELDS;1;s;TAGS;<;>;RETURN;1;s;DIALECT;3",
+        "*;APPLY;split(@t);AS;k;GROUPBY;2;@k;@k;REDUCE;TOLIST;1;@k;REDUCE;RANDOM_SAMPLE;2;@n;2;DIALECT;3",
+        "ON;HASH;FILTER;@n>0;LANGUAGE;german;PREFIX;1;a;STOPWORDS;1;red;SCHEMA;s;TEXT;WEIGHT;2;v;VECTOR;HNSW;8;TYPE;UINT8;DIM;2;DISTANCE_METRIC;IP;M;4",
     ];
     seeds.map(|seed| seed.replace(';', "\0").into_bytes()).into()
 }

@@ -194,8 +194,8 @@ mod tests {
              xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore \
              zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex \
              zrevrangebyscore zrevrank zscan zscore zunion \
-             ft._list ft.aggregate ft.aliaslist ft.cursor ft.cursor|del ft.cursor|read ft.info \
-             ft.search ft.tagvals \
+             ft._list ft.aggregate ft.aliaslist ft.cursor ft.cursor|del ft.cursor|read ft.hybrid \
+             ft.info ft.search ft.tagvals \
              json.arrindex json.arrlen json.debug json.debug|help json.debug|memory \
              json.get json.mget json.objkeys json.objlen json.resp json.strlen json.type \
              bf.card bf.debug bf.exists bf.info bf.mexists bf.scandump",

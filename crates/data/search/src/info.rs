@@ -1,4 +1,7 @@
-//! FT.INFO. The first row of a shard's part has its figures, and each further row a document that has failed.
+//! FT.INFO, with the entries of Redis in their order, because some clients read them by position. A statistic without a
+//! counterpart here is 0.
+//!
+//! The first row of a shard's part has its figures, and each further row a document that has failed.
 
 use wire::resp::reply::{Protocol, ReplyWriter};
 
@@ -10,12 +13,21 @@ use crate::value::{Fields, Value};
 
 /// The failed documents that are named.
 const FAILURES_SHOWN: usize = 10;
+const GC_STATS: [&str; 7] = [
+    "bytes_collected",
+    "total_ms_run",
+    "total_cycles",
+    "average_cycle_time_ms",
+    "last_run_time_ms",
+    "gc_numeric_trees_missed",
+    "gc_blocks_denied",
+];
 const MIB: f64 = (1 << 20) as f64;
 
 impl Part {
     pub fn of_info(resolved: &Resolved<'_>, status: &Status, cursors: [usize; 2]) -> Part {
         let (index, (read, unread)) = (&status.index, status.build.unwrap_or_default());
-        let memory = index.memory();
+        let (memory, (terms, records)) = (index.memory(), index.term_counts());
         let (others, vectors) = (memory.total() - memory.vectors, memory.vectors);
         let figures = [
             ("failures", index.failure_count() as f64),
@@ -26,6 +38,13 @@ impl Part {
             ("unlinked", index.unlinked() as f64),
             ("bytes", others as f64),
             ("vector bytes", vectors as f64),
+            ("inverted bytes", memory.inverted as f64),
+            ("document bytes", memory.documents as f64),
+            ("sort key bytes", memory.sort_keys as f64),
+            ("key bytes", memory.keys as f64),
+            ("ids", index.documents() as f64),
+            ("terms", terms as f64),
+            ("records", records as f64),
         ];
         let fields = Fields(
             figures.map(|(name, figure)| (name.as_bytes().into(), Value::Number(figure))).into(),
@@ -92,12 +111,13 @@ impl Item<'_> {
     }
 }
 
+fn names_of(field: &Field) -> Vec<(&'static str, Item<'_>)> {
+    vec![("identifier", Item::Text(&field.identifier)), ("attribute", Item::Text(&field.name))]
+}
+
 fn attribute(field: &Field) -> Item<'_> {
-    let mut pairs = vec![
-        ("identifier", Item::Text(&field.identifier)),
-        ("attribute", Item::Text(&field.name)),
-        ("type", text(field.kind.name())),
-    ];
+    let mut pairs = names_of(field);
+    pairs.push(("type", text(field.kind.name())));
     match &field.kind {
         FieldKind::Text { weight } => pairs.push(("WEIGHT", Item::Float(*weight))),
         FieldKind::Tag { separator } => pairs.push(("SEPARATOR", Item::Text(separator.as_slice()))),
@@ -157,19 +177,54 @@ pub(crate) fn write(
     let failed = failed
         .into_iter()
         .map(|(key, reason)| Item::List(vec![Item::Text(key), Item::Text(reason)]));
+    let (count, mib) =
+        (|name| Item::Count(sum(name) as usize), |name| Item::Float(sum(name) / MIB));
+    let zeros = |names: &[&'static str]| {
+        Item::Map(names.iter().map(|name| (*name, Item::Count(0))).collect())
+    };
+    let cursors = vec![
+        ("global_idle", count("all cursors")),
+        ("global_total", count("all cursors")),
+        ("index_capacity", Item::Count(crate::cursors::CURSORS_MAX)),
+        ("index_total", count("cursors")),
+    ];
     let mut pairs = vec![
         ("index_name", Item::Text(name)),
         ("index_options", Item::List(schema.options.iter().copied().map(text).collect())),
         ("index_definition", Item::Map(definition)),
         ("attributes", Item::List(schema.fields.iter().map(attribute).collect())),
         ("num_docs", Item::Count(documents as usize)),
-        ("total_index_memory_sz_mb", Item::Float((sum("bytes") + sum("vector bytes")) / MIB)),
-        ("vector_index_sz_mb", Item::Float(sum("vector bytes") / MIB)),
+        ("max_doc_id", count("ids")),
+        ("num_terms", count("terms")),
+        ("num_records", count("records")),
+        ("inverted_sz_mb", mib("inverted bytes")),
+        ("vector_index_sz_mb", mib("vector bytes")),
+        ("total_inverted_index_blocks", Item::Count(0)),
+        ("offset_vectors_sz_mb", Item::Count(0)),
+        ("doc_table_size_mb", mib("document bytes")),
+        ("sortable_values_size_mb", mib("sort key bytes")),
+        ("key_table_size_mb", mib("key bytes")),
+        ("geoshapes_sz_mb", Item::Count(0)),
+        ("records_per_doc_avg", Item::Float(sum("records") / sum("ids").max(1.0))),
+        ("bytes_per_record_avg", Item::Float(sum("inverted bytes") / sum("records").max(1.0))),
+        ("offsets_per_term_avg", Item::Count(0)),
+        ("offset_bits_per_record_avg", Item::Count(0)),
         ("hash_indexing_failures", Item::Count(failures)),
+        ("total_indexing_time", Item::Count(0)),
         ("indexing", Item::Count((unread > 0.0).into())),
         ("percent_indexed", Item::Float(1.0 - unread / (sum("read") + unread).max(1.0))),
-        ("vectors_outside_graph", Item::Count(sum("unlinked") as usize)),
+        ("number_of_uses", Item::Count(0)),
+        ("cleaning", Item::Count(0)),
+        ("gc_stats", zeros(&GC_STATS)),
+        ("cursor_stats", Item::Map(cursors)),
+        ("dialect_stats", zeros(&["dialect_1", "dialect_2", "dialect_3", "dialect_4"])),
         ("Index Errors", Item::Map(errors)),
+        (
+            "field statistics",
+            Item::List(schema.fields.iter().map(|it| Item::Map(names_of(it))).collect()),
+        ),
+        ("total_index_memory_sz_mb", Item::Float((sum("bytes") + sum("vector bytes")) / MIB)),
+        ("vectors_outside_graph", count("unlinked")),
         ("text_rules", text(if schema.rules == TextRules::Unicode { "unicode" } else { "ascii" })),
         ("failed_documents", Item::List(failed.collect())),
     ];

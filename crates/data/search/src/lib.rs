@@ -15,6 +15,8 @@
 
 mod aggregate;
 mod cursors;
+mod highlight;
+mod hybrid;
 mod index;
 mod indexes;
 mod info;

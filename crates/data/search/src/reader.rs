@@ -38,6 +38,8 @@ pub struct Reader {
     /// Must be set before the store changes.
     pub view: Option<View>,
     hits: Hits,
+    /// FT.HYBRID: those of the search by the vector.
+    vector_hits: Hits,
     /// Only if the store decides the order: the best hits so far, with the worst hit on top.
     best: BinaryHeap<Ranked>,
     part: Part,
@@ -65,6 +67,10 @@ struct Reading {
     now: UnixMs,
     fields: Vec<(Name, Source)>,
     reads_all: bool,
+    /// DIALECT 3: a path gives all its matches.
+    has_lists: bool,
+    /// The names of the earlier probes.
+    earlier: Vec<Name>,
     /// The source of the sort key, unless the index has that key.
     sort: Option<Source>,
     is_descending: bool,
@@ -76,8 +82,17 @@ enum Source {
     Key,
     Score,
     Distance,
+    /// The distance from an earlier probe, which a row has under this name until the row is filled.
+    EarlierDistance(Name),
     Text(Name),
     Number(Name),
+    /// All matches of a path, as the text of a JSON array.
+    Array(Name),
+    /// All matches of a path, for the steps of an aggregation.
+    List {
+        path: Name,
+        has_numbers: bool,
+    },
     /// A name that no document can have.
     Nowhere,
 }
@@ -99,6 +114,7 @@ impl Reader {
             selection,
             view: None,
             hits: Hits::default(),
+            vector_hits: Hits::default(),
             best: BinaryHeap::new(),
             part: Part { grouping, nearest, ..Part::empty(resolved, index) },
             bytes: 0,
@@ -115,6 +131,11 @@ impl Reader {
         is_over: IsOver<'_>,
     ) -> Result<(), Halt> {
         let selected = index.select(&self.selection, is_trial, is_over)?;
+        if let Some(by_vector) =
+            self.selection.vector_search.as_ref().filter(|_| !self.has_only_counts())
+        {
+            self.vector_hits = index.select(by_vector, is_trial, is_over)?.hits;
+        }
         let counts = selected.counts.map(|counts| Row { key: counts.encode(), ..Row::default() });
         self.part.rows = Vec::from_iter(counts);
         let rows_max = self.selection.reduced.as_ref().map_or(self.kept(), |_| Some(BATCH_ROWS));
@@ -137,7 +158,7 @@ impl Reader {
     /// One slice.
     pub fn read(&mut self, db: &Db, is_over: IsOver<'_>) -> Result<Progress> {
         let mut work = 0;
-        while self.hits.len() > 0 || !self.best.is_empty() {
+        while self.hits.len() + self.vector_hits.len() > 0 || !self.best.is_empty() {
             if self.is_reducing()
                 && (self.part.rows.len() >= BATCH_ROWS || self.bytes >= BATCH_BYTES)
             {
@@ -164,7 +185,10 @@ impl Reader {
     /// Ranks one hit, or completes one row. Returns the bytes of that row.
     fn read_next(&mut self, db: &Db) -> Result<usize, Lost> {
         let (reading, source) = (&self.reading, (db, self.view.as_ref()));
-        let mut row = if let Some(hit) = self.hits.pop() {
+        let mut row = if let Some(hit) = self.vector_hits.pop() {
+            let row = reading.row_of(hit, source)?;
+            Row { sort_key: row.distance.clone(), ..row }
+        } else if let Some(hit) = self.hits.pop() {
             let row = reading.row_of(hit, source)?;
             if let Some(kept) = self.kept() {
                 let bytes = row.bytes();
@@ -228,51 +252,75 @@ impl Reading {
         selection: &Selection,
         now: UnixMs,
     ) -> Result<Reading> {
-        let (page, probe) =
-            (&request.page, selection.query.probe.as_ref().map(|probe| &*probe.name));
+        let (page, pipeline, query) = (&request.page, &request.pipeline, &selection.query);
+        let earlier = Vec::from_iter(query.earlier_probes.iter().map(|probe| probe.name.clone()));
+        let computed = match &request.hybrid {
+            Some(hybrid) => Vec::from_iter(hybrid.score_names()),
+            None => Vec::from_iter(query.probes().map(|probe| &*probe.name)),
+        };
         let source = |name: &[u8], is_typed: bool| match schema
             .position(name)
             .map(|at| &schema.fields[at])
         {
-            _ if probe == Some(name) => Source::Distance,
+            _ if request.hybrid.is_some() && computed.contains(&name) => Source::Nowhere,
+            _ if computed.last() == Some(&name) => Source::Distance,
+            _ if computed.contains(&name) => Source::EarlierDistance(name.into()),
             Some(field) if is_typed && matches!(field.kind, FieldKind::Numeric) => {
                 Source::Number(field.identifier[..].into())
             }
             Some(field) => Source::Text(field.identifier[..].into()),
             None if name == b"__key" => Source::Key,
-            None if name == b"__score" && request.pipeline.adds_scores => Source::Score,
+            None if name == b"__score" && pipeline.adds_scores => Source::Score,
             None if schema.is_json && !name.starts_with(b"$") => Source::Nowhere,
             None => Source::Text(name.into()),
         };
-        let own = |name| Load { source: name, name };
         let sort = page.sort.map(|(name, _)| name);
         let (loads, reads_all) = match (request.kind, &page.returned) {
-            (Kind::Aggregate, _) => {
-                (request.pipeline.loads(schema, probe)?, request.pipeline.loads_all)
+            (Kind::Aggregate | Kind::Hybrid, _) => {
+                (pipeline.loads(schema, &computed)?, pipeline.loads_all)
             }
             (Kind::Info | Kind::TagValues, _) => (Vec::new(), false),
             _ if page.has_no_content => (Vec::new(), false),
             (_, Some(returned)) => (returned.clone(), false),
-            (_, None) => (probe.into_iter().chain(sort).map(own).collect(), true),
+            (_, None) => (computed.iter().copied().chain(sort).map(Load::own).collect(), true),
         };
-        let is_typed = request.kind == Kind::Aggregate;
-        let fields =
-            loads.iter().map(|load| (load.name.into(), source(load.source, is_typed))).collect();
+        let has_lists = schema.is_json && request.context.dialect >= 3;
+        let field = |load: &Load<'_>| match source(load.source, request.kind != Kind::Search) {
+            Source::Text(path) | Source::Number(path) if has_lists && !pipeline.uses(load.name) => {
+                Source::Array(path)
+            }
+            Source::Text(path) if has_lists => Source::List { path, has_numbers: false },
+            Source::Number(path) if has_lists => Source::List { path, has_numbers: true },
+            other => other,
+        };
+        let fields = loads.iter().map(|load| (load.name.into(), field(load))).collect();
         let sort = match selection.order {
             Order::Distance { .. } => Some(Source::Distance),
             Order::Unknown => sort.map(|name| source(name, true)),
             Order::Score | Order::Column { .. } => None,
         };
         let is_descending = page.sort.is_some_and(|(_, is_descending)| is_descending);
-        Ok(Reading { schema: Arc::clone(schema), now, fields, reads_all, sort, is_descending })
+        Ok(Reading {
+            schema: Arc::clone(schema),
+            now,
+            fields,
+            reads_all,
+            has_lists,
+            earlier,
+            sort,
+            is_descending,
+        })
     }
 
-    /// A row with its sort key, and without fields.
+    /// A row with its sort key and its distances.
     fn row_of(&self, hit: Hit, source: (&Db, Option<&View>)) -> Result<Row, Lost> {
-        let Hit { key, score, distance, sort_key } = hit;
-        let distance = distance.map_or(Value::Null, |it| Value::Number(it.into()));
-        let mut row =
-            Row { key: key.to_vec(), score, distance, sort_key, fields: Fields::default() };
+        let Hit { key, score, distance, earlier_distances, sort_key } = hit;
+        let value =
+            |distance: Option<f32>| distance.map_or(Value::Null, |it| Value::Number(it.into()));
+        let fields = Fields(
+            self.earlier.iter().cloned().zip(earlier_distances.into_iter().map(value)).collect(),
+        );
+        let mut row = Row { key: key.to_vec(), score, distance: value(distance), sort_key, fields };
         match &self.sort {
             None => {}
             Some(Source::Distance) => row.sort_key = row.distance.clone(),
@@ -296,7 +344,7 @@ impl Reading {
                 }
             }
             if self.reads_all {
-                record.load_all(&mut fields);
+                record.load_all(&mut fields, self.has_lists);
             }
         })?;
         row.fields = fields;
@@ -328,14 +376,28 @@ impl Source {
             Source::Key => Value::Text(row.key.clone()),
             Source::Score => Value::Number(row.score),
             Source::Distance => row.distance.clone(),
+            Source::EarlierDistance(name) => row.fields.get(name).clone(),
             Source::Text(identifier) => record.text(identifier).map_or(Value::Null, Value::Text),
-            Source::Number(identifier) => match record.text(identifier) {
-                Some(text) => parse_double(&text).map_or(Value::Text(text), Value::Number),
-                None => Value::Null,
-            },
+            Source::Number(identifier) => {
+                record.text(identifier).map_or(Value::Null, number_or_text)
+            }
+            Source::Array(path) => record.array_text(path).map_or(Value::Null, Value::Text),
+            Source::List { path, has_numbers } => {
+                let value = if *has_numbers { number_or_text } else { Value::Text };
+                let mut values = Vec::from_iter(record.texts(path).into_iter().map(value));
+                if values.len() > 1 {
+                    Value::List(values)
+                } else {
+                    values.pop().unwrap_or_default()
+                }
+            }
             Source::Nowhere => Value::Null,
         }
     }
+}
+
+fn number_or_text(text: Vec<u8>) -> Value {
+    parse_double(&text).map_or(Value::Text(text), Value::Number)
 }
 
 impl Ord for Ranked {

@@ -11,8 +11,8 @@ use wire::listpack::Element;
 
 use crate::index::space;
 use crate::schema::{Field, FieldKind, Schema};
-use crate::shown;
 use crate::value::{Fields, Value};
+use crate::{ROWS_BYTES_MAX, shown};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Record<'r> {
@@ -88,18 +88,42 @@ impl<'r> Record<'r> {
         match self {
             Record::Hash(hash) => hash.get(identifier).map(|value| value.to_vec()),
             Record::Json(document) => {
-                match *Path::parse(identifier).ok()?.values(document).ok()?.first()? {
-                    Json::Null => None,
-                    Json::String(text) => Some(text.to_vec()),
-                    Json::Bool(is_true) => Some(vec![b'0' + u8::from(is_true)]),
-                    other => Some(other.text()),
-                }
+                text_of(*Path::parse(identifier).ok()?.values(document).ok()?.first()?)
             }
         }
     }
 
+    fn with_matches<T>(self, path: &[u8], read: impl FnOnce(&[Json<'_>]) -> T) -> Option<T> {
+        let Record::Json(document) = self else { return None };
+        Some(read(&Path::parse(path).ok()?.values(document).ok().filter(|it| !it.is_empty())?))
+    }
+
+    /// The texts of all scalar matches of a path. An array counts as its elements.
+    pub(crate) fn texts(self, path: &[u8]) -> Vec<Vec<u8>> {
+        let is_scalar = |value: &Json<'_>| !matches!(value, Json::Array(_) | Json::Object(_));
+        let texts = |matches: &[Json<'_>]| {
+            elements(matches).into_iter().filter(is_scalar).filter_map(text_of).collect()
+        };
+        self.with_matches(path, texts).unwrap_or_default()
+    }
+
+    /// All matches of a path as a JSON array. Nested matches repeat their contents, so the text ends beyond the limit of a query.
+    pub(crate) fn array_text(self, path: &[u8]) -> Option<Vec<u8>> {
+        self.with_matches(path, |matches| {
+            let mut text = Vec::new();
+            for value in matches {
+                if text.len() <= ROWS_BYTES_MAX {
+                    text.push(if text.is_empty() { b'[' } else { b',' });
+                    text.extend(value.text());
+                }
+            }
+            text.push(b']');
+            text
+        })
+    }
+
     /// Adds all fields of a hash, or the whole document as `$`. Names that `fields` has already are left out.
-    pub(crate) fn load_all(self, fields: &mut Fields) {
+    pub(crate) fn load_all(self, fields: &mut Fields, as_array: bool) {
         let known = fields.0.len();
         let mut add = |name: &[u8], text| {
             if fields.0[..known].iter().all(|(own, _)| **own != *name) {
@@ -109,6 +133,9 @@ impl<'r> Record<'r> {
         match self {
             Record::Hash(hash) => {
                 hash.iter().for_each(|(name, value)| add(&name.to_vec(), value.to_vec()))
+            }
+            Record::Json(document) if as_array => {
+                add(b"$", [&b"["[..], &document.text(), b"]"].concat())
             }
             Record::Json(document) => add(b"$", document.text()),
         }
@@ -128,8 +155,18 @@ fn of_text(kind: FieldKind, text: Cow<'_, [u8]>) -> Result<Content<'_>, String> 
     })
 }
 
+/// A string has no quotes.
+fn text_of(value: Json<'_>) -> Option<Vec<u8>> {
+    match value {
+        Json::Null => None,
+        Json::String(text) => Some(text.to_vec()),
+        Json::Bool(is_true) => Some(vec![b'0' + u8::from(is_true)]),
+        other => Some(other.text()),
+    }
+}
+
 /// An array counts as its elements, and null as nothing.
-fn of_json<'r>(kind: FieldKind, matches: &[Json<'_>]) -> Result<Content<'r>, String> {
+fn elements<'d>(matches: &[Json<'d>]) -> Vec<Json<'d>> {
     let mut values = Vec::new();
     for value in matches {
         match value {
@@ -138,6 +175,11 @@ fn of_json<'r>(kind: FieldKind, matches: &[Json<'_>]) -> Result<Content<'r>, Str
         }
     }
     values.retain(|value| *value != Json::Null);
+    values
+}
+
+fn of_json<'r>(kind: FieldKind, matches: &[Json<'_>]) -> Result<Content<'r>, String> {
+    let values = elements(matches);
     if values.is_empty() {
         return Ok(Content::Missing);
     }

@@ -11,7 +11,7 @@ use wire::resp::reply::{Protocol, ReplyWriter};
 use crate::aggregate::Grouped;
 use crate::cursors::{self, Rest};
 use crate::part::{Part, Row};
-use crate::request::{Kind, Page, Request};
+use crate::request::{Kind, Page, Peers, Request};
 use crate::schema::Schema;
 use crate::value::{Fields, Value, number_text};
 use crate::{IsOver, Result, info};
@@ -79,12 +79,21 @@ pub fn finish(
             if sort.is_some() || nearest.is_none() {
                 rows.sort_unstable_by(|a, b| a.compare(b, sort.map(|it| it.1)));
             }
-            write_hits(
-                &request.page,
-                total,
-                &rows[range.start.min(rows.len())..range.end.min(rows.len())],
-                reply,
-            );
+            let range = range.start.min(rows.len())..range.end.min(rows.len());
+            if let Some(highlight) = &request.page.highlight {
+                let filter = request.selection(schema, Peers::CURRENT)?.query.filter;
+                highlight.apply((request, schema, &filter), &mut rows[range.clone()], is_over)?;
+            }
+            write_hits(&request.page, total, &rows[range], reply);
+        }
+        Kind::Hybrid => {
+            request
+                .hybrid
+                .iter()
+                .try_for_each(|hybrid| hybrid.fuse(schema, &request.pipeline, &mut rows))?;
+            let total = rows.len() as u64;
+            let rows = request.pipeline.run((&mut rows, grouped), total, (graveyard, is_over))?;
+            write_fused(rows.total, &rows.rows, finisher.spent, reply);
         }
         Kind::Aggregate => {
             if nearest.is_none() {
@@ -190,6 +199,19 @@ fn write_hits(page: &Page<'_>, total: u64, hits: &[Row], reply: &mut ReplyWriter
             hit.fields.write(reply);
         }
     });
+}
+
+fn write_fused(total: u64, rows: &[Fields], spent: Duration, reply: &mut ReplyWriter<'_>) {
+    reply.map(4);
+    reply.simple("total_results");
+    reply.count(total as usize);
+    reply.simple("results");
+    reply.array(rows.len());
+    rows.iter().for_each(|row| row.write(reply));
+    reply.simple("warnings");
+    reply.array(0);
+    reply.simple("execution_time");
+    reply.double_text(&base::number::format_double(spent.as_micros() as f64 / 1000.0));
 }
 
 pub(crate) fn write_rows(total: u64, rows: &[Fields], reply: &mut ReplyWriter<'_>) {

@@ -3,21 +3,25 @@
 use std::ops::Range;
 
 use crate::aggregate::Pipeline;
-use crate::index::{Order, Selection};
-use crate::query::{self, Context, Node, Query};
+use crate::highlight::Highlight;
+use crate::hybrid::Hybrid;
+use crate::index::{Order, Scorer, Selection};
+use crate::query::{self, Context, Node, Query, SLOP_MAX};
 use crate::schema::{FieldKind, Flag, Schema};
 use crate::text::Language;
 use crate::words::Words;
-use crate::{ROWS_MAX, Result, error, not_built, shown};
+use crate::{ROWS_MAX, Result, error, shown};
 
 /// The most fields that RETURN or LOAD names, and the most steps of an aggregation.
 pub(crate) const NAMES_MAX: usize = 1024;
+const TANH_FACTOR_DEFAULT: usize = 4;
 const TIMEOUT_MS_MAX: usize = 3_600_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     Search,
     Aggregate,
+    Hybrid,
     Info,
     TagValues,
 }
@@ -33,12 +37,14 @@ pub struct Request<'a> {
     pub timeout_ms: Option<u64>,
     /// The query, or the field of FT.TAGVALS.
     pub(crate) subject: &'a [u8],
-    context: Context<'a>,
+    pub(crate) context: Context<'a>,
     /// FILTER and GEOFILTER, as queries.
     filters: Vec<Vec<u8>>,
     keys: Option<&'a [&'a [u8]]>,
-    /// Refused only if scores are used, because redis-py names TFIDF in each aggregation.
-    other_scorer: Option<&'a [u8]>,
+    /// An unknown name is refused only if scores are used.
+    scorer: &'a [u8],
+    tanh_factor: usize,
+    pub(crate) hybrid: Option<Hybrid<'a>>,
     pub(crate) page: Page<'a>,
     pub(crate) pipeline: Pipeline<'a>,
 }
@@ -66,6 +72,7 @@ pub(crate) struct Page<'a> {
     pub(crate) has_no_content: bool,
     pub(crate) shows_scores: bool,
     pub(crate) shows_sort_keys: bool,
+    pub(crate) highlight: Option<Highlight<'a>>,
 }
 
 /// A value to read from each hit.
@@ -74,6 +81,12 @@ pub(crate) struct Load<'a> {
     /// The name of a field in the schema, a field of a hash, or a JSON path.
     pub(crate) source: &'a [u8],
     pub(crate) name: &'a [u8],
+}
+
+impl<'a> Load<'a> {
+    pub(crate) fn own(name: &'a [u8]) -> Load<'a> {
+        Load { source: name, name }
+    }
 }
 
 /// A count, and then `source [AS name] ...`.
@@ -109,12 +122,17 @@ impl<'a> Request<'a> {
     pub fn parse(kind: Kind, all: &'a [&'a [u8]]) -> Result<Request<'a>> {
         let mut words = Words(all);
         let index = words.word("the index")?;
+        if kind == Kind::Hybrid && !words.eat("SEARCH") {
+            return Err(error(
+                "FT.HYBRID takes SEARCH and a query, and then VSIM, a field and a vector",
+            ));
+        }
         let subject = if kind == Kind::Info { &[] } else { words.word("the query")? };
         let (context, page) = (
-            Context { is_dialect_1: true, ..Context::default() },
+            Context { dialect: if kind == Kind::Hybrid { 2 } else { 1 }, ..Context::default() },
             Page { range: 0..10, ..Page::default() },
         );
-        let (timeout_ms, filters, keys, other_scorer, pipeline) = Default::default();
+        let (timeout_ms, filters, keys, hybrid, pipeline) = Default::default();
         let mut request = Request {
             kind,
             words: all,
@@ -124,17 +142,31 @@ impl<'a> Request<'a> {
             context,
             filters,
             keys,
-            other_scorer,
+            scorer: b"BM25STD",
+            tanh_factor: TANH_FACTOR_DEFAULT,
+            hybrid,
             page,
             pipeline,
         };
+        if kind == Kind::Hybrid {
+            request.hybrid = Some(Hybrid::parse(&mut words, &mut request.scorer)?);
+            request.pipeline = Pipeline::for_hybrid();
+        }
         while !words.is_empty() {
             match kind {
                 Kind::Info | Kind::TagValues => return words.unknown(),
                 _ if request.parse_common(&mut words)? => {}
                 Kind::Search => request.parse_search(&mut words)?,
                 Kind::Aggregate => request.pipeline.parse(&mut words)?,
+                // The rows come in the order of their scores either way.
+                Kind::Hybrid if words.eat("NOSORT") => {}
+                Kind::Hybrid => words
+                    .refuse("WITHCURSOR ADDSCORES")
+                    .and_then(|()| request.pipeline.parse(&mut words))?,
             }
+        }
+        if let Some(hybrid) = &mut request.hybrid {
+            hybrid.complete(&mut request.pipeline);
         }
         if request.page.range.end > ROWS_MAX {
             return Err(error(format_args!("LIMIT exceeds maximum of {ROWS_MAX}")));
@@ -143,24 +175,28 @@ impl<'a> Request<'a> {
     }
 
     fn parse_common(&mut self, words: &mut Words<'a, 'a>) -> Result<bool> {
-        words.refuse("HIGHLIGHT SUMMARIZE SLOP INORDER EXPANDER EXPLAINSCORE PAYLOAD WITHPAYLOADS WITHSCHEMA FORMAT")?;
+        words.refuse("SUMMARIZE EXPANDER EXPLAINSCORE PAYLOAD WITHPAYLOADS WITHSCHEMA FORMAT")?;
         if words.eat("PARAMS") {
             self.context.parameters = words.list("PARAMS")?;
             if !self.context.parameters.len().is_multiple_of(2) {
                 return Err(error("Parameters must be specified in PARAM VALUE pairs"));
             }
         } else if words.eat("DIALECT") {
-            match words.count("DIALECT", 1..=4)? {
-                dialect @ 3.. => return Err(not_built(format_args!("DIALECT {dialect}"))),
-                dialect => self.context.is_dialect_1 = dialect == 1,
-            }
+            self.context.dialect = words.count("DIALECT", 1..=4)?;
+        } else if words.eat("SLOP") {
+            // Libraries send -1 for no limit.
+            self.context.closeness.slop =
+                (!words.eat("-1")).then(|| words.count("SLOP", 0..=SLOP_MAX)).transpose()?;
+        } else if words.eat("INORDER") {
+            self.context.closeness.is_ordered = true;
+        } else if words.eat("BM25STD_TANH_FACTOR") {
+            self.tanh_factor = words.count("BM25STD_TANH_FACTOR", 1..=10_000)?;
         } else if words.eat("TIMEOUT") {
             let ms = words.count("TIMEOUT", 0..=i64::MAX as usize)?;
             self.timeout_ms =
                 Some(if ms == 0 { TIMEOUT_MS_MAX } else { ms.min(TIMEOUT_MS_MAX) } as u64);
         } else if words.eat("SCORER") {
-            self.other_scorer =
-                Some(words.word("SCORER")?).filter(|it| !it.eq_ignore_ascii_case(b"BM25STD"));
+            self.scorer = words.word("SCORER")?;
         } else if words.eat("LANGUAGE") {
             self.context.language = Some(Language::parse(words)?);
         } else if words.eat("VERBATIM") {
@@ -192,6 +228,8 @@ impl<'a> Request<'a> {
             page.shows_scores = true;
         } else if words.eat("WITHSORTKEYS") {
             page.shows_sort_keys = true;
+        } else if words.eat("HIGHLIGHT") {
+            page.highlight = Some(Highlight::parse(words)?);
         } else if words.eat("INKEYS") {
             self.keys = Some(words.list("INKEYS")?);
         } else if words.eat("INFIELDS") {
@@ -210,6 +248,11 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
+    /// Whether even few rows can take long to finish.
+    pub fn may_finish_slowly(&self) -> bool {
+        matches!(self.kind, Kind::Aggregate | Kind::Hybrid) || self.page.highlight.is_some()
+    }
+
     /// For all commands but FT.INFO.
     pub fn selection(&self, schema: &Schema, peers: Peers) -> Result<Selection> {
         let tags_of = (self.kind == Kind::TagValues).then(|| self.tag_field(schema)).transpose()?;
@@ -220,7 +263,14 @@ impl<'a> Request<'a> {
                 query::parse(&self.filters.join(&b' '), schema, &Context::default())?.filter;
             query.filter = Node::And(vec![query.filter, filter]);
         }
+        if let Some(highlight) = &self.page.highlight {
+            highlight.check(self, schema)?;
+        }
         let (order, wanted, uses_scores) = match self.kind {
+            Kind::Hybrid if query.nearest.is_some() => {
+                return Err(error("the SEARCH of FT.HYBRID takes no KNN"));
+            }
+            Kind::Hybrid => (Order::Score, self.hybrid.as_ref().map(Hybrid::window), true),
             Kind::Aggregate => {
                 let (sort, wanted) = self.pipeline.first_rows();
                 // One further row shows whether the cursor goes on.
@@ -255,28 +305,32 @@ impl<'a> Request<'a> {
                 )
             }
         };
-        if let Some(scorer) = self.other_scorer.filter(|_| uses_scores) {
-            return Err(not_built(format_args!("SCORER {}", shown(scorer))));
-        }
-        let has_scores = uses_scores && !query.filter.scored_terms().is_empty();
+        let scorer = if uses_scores {
+            Scorer::named(self.scorer, self.tanh_factor)?
+        } else {
+            Scorer::Document
+        };
+        let has_scores = scorer != Scorer::Document && !query.filter.scored_terms().is_empty();
+        let vector_search = self
+            .hybrid
+            .as_ref()
+            .map(|it| it.vector_search(schema, &self.context).map(Box::new))
+            .transpose()?;
         let keys = self.keys.map(|keys| keys.iter().map(|key| key.to_vec()).collect());
-        let (counts, only_counts) = (None, false);
         let after = self.pipeline.resumed.map(|resumed| resumed.after.to_vec());
         let may_reduce =
             self.kind == Kind::Aggregate && wanted.is_none() && query.nearest.is_none();
         let reduced =
             may_reduce.then(|| self.pipeline.begin_reduction(peers.merge_groups)).flatten();
         Ok(Selection {
-            query,
             keys,
             after,
-            order,
-            wanted,
             has_scores,
-            counts,
-            only_counts,
+            scorer,
+            vector_search,
             tags_of,
             reduced,
+            ..Selection::plain(query, order, wanted)
         })
     }
 
@@ -290,6 +344,8 @@ impl<'a> Request<'a> {
 fn order_by((name, is_descending): (&[u8], bool), schema: &Schema, query: &Query) -> Result<Order> {
     if query.probe.as_ref().is_some_and(|probe| *probe.name == *name) {
         return Ok(Order::Distance { is_descending });
+    } else if query.probes().any(|probe| *probe.name == *name) {
+        return Ok(Order::Unknown);
     }
     let field = schema.position(name).ok_or_else(|| not_loaded(name))?;
     let definition = &schema.fields[field];

@@ -7,7 +7,7 @@ use wire::resp::reply::ErrorReply;
 use crate::{Args, CommandSpec};
 
 /// The beginnings of the commands of Redis' search and sketches that are not built.
-const UNBUILT: [&str; 17] = [
+const UNBUILT: [&str; 16] = [
     "FT.ADD",
     "FT.CONFIG",
     "FT.DEL",
@@ -15,7 +15,6 @@ const UNBUILT: [&str; 17] = [
     "FT.DROP",
     "FT.EXPLAIN",
     "FT.GET",
-    "FT.HYBRID",
     "FT.MGET",
     "FT.PROFILE",
     "FT.SPELLCHECK",

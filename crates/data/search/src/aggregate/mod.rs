@@ -36,6 +36,7 @@ pub(crate) struct Pipeline<'a> {
     loads: Vec<Load<'a>>,
     pub(crate) loads_all: bool,
     pub(crate) adds_scores: bool,
+    is_hybrid: bool,
     steps: Vec<Step<'a>>,
     pub(crate) cursor: Option<CursorOptions>,
     /// The command continues a cursor.
@@ -116,13 +117,51 @@ impl<'a> Allowance<'a> {
     }
 }
 
-fn property(word: &[u8]) -> Result<&[u8]> {
-    word.strip_prefix(b"@").ok_or_else(|| {
+fn property(word: &[u8], is_lenient: bool) -> Result<&[u8]> {
+    word.strip_prefix(b"@").or(is_lenient.then_some(word)).ok_or_else(|| {
         error(format_args!("Unknown property `{0}`. Did you mean `@{0}`?", shown(word)))
     })
 }
 
+impl<'a> Step<'a> {
+    /// The properties that the step reads.
+    fn properties(&self) -> Vec<&'a [u8]> {
+        match self {
+            Step::Apply(expression, _) | Step::Filter(expression) => expression.properties(),
+            Step::Group(Grouping { keys, reducers }) => {
+                keys.iter().copied().chain(reducers.iter().flat_map(Reducer::properties)).collect()
+            }
+            Step::Sort(keys, _) => keys.iter().map(|(key, _)| *key).collect(),
+            Step::Limit(_) => Vec::new(),
+        }
+    }
+}
+
 impl<'a> Pipeline<'a> {
+    /// The steps of FT.HYBRID. There a property needs no `@`, and only LIMIT cuts the rows.
+    pub(crate) fn for_hybrid() -> Pipeline<'a> {
+        Pipeline { is_hybrid: true, ..Pipeline::default() }
+    }
+
+    /// Adds what FT.HYBRID has by default: ten rows, and without LOAD the key and `score`.
+    pub(crate) fn complete_hybrid(&mut self, score: Option<&'a [u8]>) {
+        if !self.steps.iter().any(|step| matches!(step, Step::Limit(_) | Step::Sort(_, Some(_)))) {
+            self.steps.push(Step::Limit(0..SORTED_ROWS_DEFAULT));
+        }
+        if self.loads.is_empty() {
+            self.loads.extend([&b"__key"[..]].into_iter().chain(score).map(Load::own));
+        }
+    }
+
+    /// The most rows that a LIMIT or a MAX asks for.
+    pub(crate) fn rows_asked(&self) -> usize {
+        let end = |step: &Step<'_>| match step {
+            Step::Limit(range) | Step::Sort(_, Some(range)) => range.end,
+            _ => 0,
+        };
+        self.steps.iter().map(end).max().unwrap_or(0)
+    }
+
     /// Takes one step or option.
     pub(crate) fn parse(&mut self, words: &mut Words<'a, 'a>) -> Result<()> {
         if words.eat("LOAD") {
@@ -174,8 +213,10 @@ impl<'a> Pipeline<'a> {
         } else if words.eat("FILTER") {
             Step::Filter(Expression::parse(words.word("FILTER")?)?)
         } else if words.eat("GROUPBY") {
-            let keys =
-                list(words, "GROUPBY")?.iter().map(|word| property(word)).collect::<Result<_>>()?;
+            let keys = list(words, "GROUPBY")?
+                .iter()
+                .map(|word| property(word, self.is_hybrid))
+                .collect::<Result<_>>()?;
             let mut reducers = Vec::new();
             while reducers.len() < NAMES_MAX && words.eat("REDUCE") {
                 reducers.push(Reducer::parse(words)?);
@@ -184,7 +225,7 @@ impl<'a> Pipeline<'a> {
         } else if words.eat("SORTBY") {
             let (mut list, mut keys) = (Words(list(words, "SORTBY")?), Vec::new());
             while !list.is_empty() {
-                let key = property(list.word("SORTBY")?)?;
+                let key = property(list.word("SORTBY")?, self.is_hybrid)?;
                 keys.push((key, list.choice(&[("ASC", false), ("DESC", true)]) == Some(true)));
             }
             let max =
@@ -199,9 +240,13 @@ impl<'a> Pipeline<'a> {
 
     /// The rows that a sort keeps. A cursor gets all rows.
     fn kept(&self, range: Option<&Range<usize>>) -> Range<usize> {
-        range
-            .cloned()
-            .unwrap_or(0..if self.cursor.is_some() { usize::MAX } else { SORTED_ROWS_DEFAULT })
+        range.cloned().unwrap_or(
+            0..if self.cursor.is_some() || self.is_hybrid {
+                usize::MAX
+            } else {
+                SORTED_ROWS_DEFAULT
+            },
+        )
     }
 
     /// If the first step keeps only some rows: their only sort key, and their number.
@@ -228,31 +273,25 @@ impl<'a> Pipeline<'a> {
             .map(|cursor| count.unwrap_or(cursor.count).min(ROWS_MAX - 1))
     }
 
-    /// The values to read: those of LOAD, and the fields of the schema that a step uses. `distance`: the name of that value.
-    pub(crate) fn loads(
-        &self,
-        schema: &Schema,
-        distance: Option<&'a [u8]>,
-    ) -> Result<Vec<Load<'a>>> {
-        let own = |name: &'a [u8]| Load { source: name, name };
-        let computed = distance.into_iter().chain(self.adds_scores.then_some(&b"__score"[..]));
-        let mut loads = Vec::from_iter(computed.map(own).chain(self.loads.iter().copied()));
+    /// Whether a step reads the property.
+    pub(crate) fn uses(&self, name: &[u8]) -> bool {
+        self.steps.iter().any(|step| step.properties().contains(&name))
+    }
+
+    /// The values to read: those of LOAD, and the fields of the schema that a step uses.
+    /// `computed`: the names of the distances and scores that each row has.
+    pub(crate) fn loads(&self, schema: &Schema, computed: &[&'a [u8]]) -> Result<Vec<Load<'a>>> {
+        let computed = computed.iter().copied().chain(self.adds_scores.then_some(&b"__score"[..]));
+        let mut loads = Vec::from_iter(computed.map(Load::own).chain(self.loads.iter().copied()));
         let (mut known, mut is_grouped) =
             (std::collections::HashSet::<&[u8]>::from_iter(loads.iter().map(|it| it.name)), false);
         for step in &self.steps {
-            let used = match step {
-                Step::Apply(expression, _) | Step::Filter(expression) => expression.properties(),
-                Step::Group(Grouping { keys, reducers }) => keys
-                    .iter()
-                    .copied()
-                    .chain(reducers.iter().flat_map(Reducer::properties))
-                    .collect(),
-                Step::Sort(keys, _) => keys.iter().map(|(key, _)| *key).collect(),
-                Step::Limit(_) => Vec::new(),
-            };
-            for name in used.into_iter().filter(|name| known.insert(name)) {
-                match schema.position(name).is_some() || name == b"__key" {
-                    true if !is_grouped => loads.push(own(name)),
+            for name in step.properties().into_iter().filter(|name| known.insert(name)) {
+                match schema.position(name).is_some()
+                    || name == b"__key"
+                    || self.is_hybrid && name == b"__score"
+                {
+                    true if !is_grouped => loads.push(Load::own(name)),
                     false if !is_grouped && self.loads_all && !schema.is_json => {}
                     _ => return Err(not_loaded(name)),
                 }

@@ -1,11 +1,18 @@
 //! Finds the documents that match a filter. Each node searches only among the documents that earlier nodes have left.
 
+use std::ops::Range;
+
 use roaring::RoaringBitmap;
 
 use super::budget::{Budget, Halt};
-use super::terms::{TermId, Terms};
+use super::terms::{GAP, TermId, Terms};
 use super::{Id, Index};
 use crate::query::{Node, TextTerm};
+
+/// The positions that a term takes. For SLOP, two values of a field are 100 words apart, as in Redis.
+pub(super) fn positions_of(term: TermId) -> usize {
+    if term == GAP { 100 } else { 1 }
+}
 
 /// The documents that pass a test. The test also returns its work.
 pub(super) fn keep(
@@ -30,17 +37,31 @@ pub(super) struct Expansion<'i> {
 }
 
 impl Expansion<'_> {
+    fn is_at(&self, window: &[TermId]) -> bool {
+        self.words.iter().zip(window).all(|(word, term)| word.binary_search(term).is_ok())
+    }
+
+    /// Adds the places of the word or the phrase in the document, and returns the work. The field begins at `at`.
+    pub(super) fn add_places(
+        &self,
+        id: Id,
+        mut at: usize,
+        places: &mut Vec<Range<usize>>,
+    ) -> usize {
+        let sequence = self.terms.sequence(id);
+        for window in sequence.windows(self.words.len()) {
+            places.extend(self.is_at(window).then(|| at..at + window.len()));
+            at += positions_of(window[0]);
+        }
+        8 + sequence.len() + places.len() * self.words.len()
+    }
+
     /// How often the document has the word or the phrase, and the work of counting.
     pub(super) fn frequency(&self, id: Id) -> (usize, usize) {
         let sequence = self.terms.sequence(id);
         let count = match &self.words[..] {
             [word] if word.len() == 1 => sequence.iter().filter(|term| **term == word[0]).count(),
-            words => {
-                let is_it = |window: &&[TermId]| {
-                    words.iter().zip(*window).all(|(word, term)| word.binary_search(term).is_ok())
-                };
-                sequence.windows(words.len()).filter(is_it).count()
-            }
+            words => sequence.windows(words.len()).filter(|window| self.is_at(window)).count(),
         };
         (count, sequence.len() / 4 + count * self.words.len())
     }
@@ -85,7 +106,7 @@ fn rank(node: &Node) -> u8 {
         Node::Range { .. } => 2,
         Node::Text(_) | Node::Circle { .. } => 3,
         Node::Not(inner) => rank(inner).max(3),
-        Node::Near { .. } => 4,
+        Node::Near { .. } | Node::Close(..) => 4,
     }
 }
 
@@ -113,6 +134,18 @@ impl Index {
         Ok(expansions)
     }
 
+    fn intersection(
+        &self,
+        nodes: &[Node],
+        within: &RoaringBitmap,
+        budget: &mut Budget<'_>,
+    ) -> Result<RoaringBitmap, Halt> {
+        let mut nodes = Vec::from_iter(nodes);
+        nodes.sort_by_cached_key(|node| rank(node));
+        let first = self.matches(nodes[0], within, budget)?;
+        nodes[1..].iter().try_fold(first, |left, node| self.matches(node, &left, budget))
+    }
+
     pub(super) fn matches(
         &self,
         node: &Node,
@@ -127,11 +160,9 @@ impl Index {
             Node::All | Node::Optional(_) => Ok(within.clone()),
             Node::Weighted(_, inner) => self.matches(inner, within, budget),
             Node::Not(inner) => Ok(within - self.matches(inner, within, budget)?),
-            Node::And(nodes) => {
-                let mut nodes = Vec::from_iter(nodes);
-                nodes.sort_by_cached_key(|node| rank(node));
-                let first = self.matches(nodes[0], within, budget)?;
-                nodes[1..].iter().try_fold(first, |left, node| self.matches(node, &left, budget))
+            Node::And(nodes) => self.intersection(nodes, within, budget),
+            Node::Close(closeness, nodes) => {
+                self.close((*closeness, nodes), self.intersection(nodes, within, budget)?, budget)
             }
             Node::Or(nodes) => nodes.iter().try_fold(RoaringBitmap::new(), |found, node| {
                 Ok(found | self.matches(node, within, budget)?)

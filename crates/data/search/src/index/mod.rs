@@ -13,6 +13,7 @@ mod graph;
 mod matching;
 mod numbers;
 mod postings;
+mod proximity;
 mod scores;
 mod select;
 mod sketch;
@@ -35,6 +36,7 @@ pub use builder::GraphJob;
 use numbers::Numbers;
 pub(crate) use numbers::distance as geo_distance;
 pub use scores::Counts;
+pub(crate) use scores::Scorer;
 pub use select::Selection;
 pub(crate) use select::{Hit, Hits, Order};
 use terms::Terms;
@@ -323,6 +325,20 @@ impl Index {
 
     pub(crate) fn failure_count(&self) -> u64 {
         self.visible_failures
+    }
+
+    /// The distinct words of all text fields, and the words and tags in all documents.
+    pub(crate) fn term_counts(&self) -> (usize, usize) {
+        let of = |(column, field): (&Column, &Field)| match (&column.values, field.kind) {
+            (Values::Terms(terms), FieldKind::Text { .. }) => terms.counts(),
+            (Values::Terms(terms), _) => (0, terms.counts().1),
+            _ => (0, 0),
+        };
+        self.columns
+            .iter()
+            .zip(&self.schema.fields)
+            .map(of)
+            .fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1))
     }
 
     pub(crate) fn memory(&self) -> Memory {

@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 use super::budget::{Budget, Halt};
 use super::matching::keep;
 use super::vectors::Within;
-use super::{Counts, Id, Index, Key, Values};
+use super::{Counts, Id, Index, Key, Scorer, Values};
 use crate::aggregate::Reduced;
 use crate::query::{Node, Query};
 use crate::schema::{Field, FieldKind, Schema};
@@ -28,6 +28,9 @@ pub struct Selection {
     pub(crate) wanted: Option<usize>,
     /// The query has text terms, and their scores are used.
     pub(crate) has_scores: bool,
+    pub(crate) scorer: Scorer,
+    /// FT.HYBRID: the search by the vector. The other fields describe the search by the text.
+    pub(crate) vector_search: Option<Box<Selection>>,
     /// Those of all shards. `None`: those of this index.
     pub counts: Option<Counts>,
     /// Only the counts are asked for.
@@ -69,6 +72,8 @@ pub(crate) struct Hits {
     /// The score of all hits, if `scores` is empty.
     plain_score: f64,
     distances: Vec<Option<f32>>,
+    /// A list for each earlier probe of the query.
+    earlier_distances: Vec<Vec<Option<f32>>>,
     sort_keys: Vec<Value>,
 }
 
@@ -82,6 +87,11 @@ impl Hits {
             key: self.keys.pop()?,
             score: self.scores.pop().unwrap_or(self.plain_score),
             distance: self.distances.pop().flatten(),
+            earlier_distances: self
+                .earlier_distances
+                .iter_mut()
+                .map(|it| it.pop().flatten())
+                .collect(),
             sort_key: self.sort_keys.pop().unwrap_or_default(),
         })
     }
@@ -89,7 +99,9 @@ impl Hits {
     pub(crate) fn bytes(&self) -> usize {
         self.keys.capacity() * size_of::<Key>()
             + self.scores.capacity() * size_of::<f64>()
-            + self.distances.capacity() * size_of::<Option<f32>>()
+            + self.distances.capacity()
+                * size_of::<Option<f32>>()
+                * (1 + self.earlier_distances.len())
             + self.sort_keys.capacity() * size_of::<Value>()
     }
 }
@@ -99,6 +111,7 @@ pub(crate) struct Hit {
     pub(crate) key: Key,
     pub(crate) score: f64,
     pub(crate) distance: Option<f32>,
+    pub(crate) earlier_distances: Vec<Option<f32>>,
     /// Only for [`Order::Column`].
     pub(crate) sort_key: Value,
 }
@@ -111,6 +124,27 @@ struct Candidate {
 }
 
 impl Selection {
+    /// Without scores, and without further conditions.
+    pub(crate) fn plain(query: Query, order: Order, wanted: Option<usize>) -> Selection {
+        let (keys, after, has_scores, vector_search, counts, only_counts, tags_of, reduced) =
+            Default::default();
+        let scorer = Scorer::Bm25;
+        Selection {
+            query,
+            keys,
+            after,
+            order,
+            wanted,
+            has_scores,
+            scorer,
+            vector_search,
+            counts,
+            only_counts,
+            tags_of,
+            reduced,
+        }
+    }
+
     pub fn needs_counts(&self) -> bool {
         self.has_scores
     }
@@ -123,11 +157,12 @@ impl Selection {
         let sorted = if let Order::Column { field, .. } = self.order { Some(field) } else { None };
         let probed = self.query.probe.as_ref().map(|probe| probe.field);
         let others = [schema.fields.iter().rposition(is_scored), sorted, probed, self.tags_of];
+        let of_vector = self.vector_search.as_ref().map_or(0, |it| it.fields_needed(schema));
         others
             .into_iter()
             .flatten()
             .map(|field| field + 1)
-            .fold(self.query.filter.fields_needed(), usize::max)
+            .fold(self.query.filter.fields_needed().max(of_vector), usize::max)
     }
 }
 
@@ -186,6 +221,12 @@ impl Index {
         }
         if query.probe.is_some() {
             hits.distances = each.clone().map(|it| it.distance).collect();
+        }
+        for probe in &query.earlier_probes {
+            let distance = |it: &Candidate| {
+                budget.spend(64).map(|()| self.vectors(probe.field).distance(&probe.vector, it.id))
+            };
+            hits.earlier_distances.push(each.clone().map(distance).collect::<Result<_, _>>()?);
         }
         if let Order::Column { field, .. } = selection.order {
             hits.sort_keys = each.map(|it| self.sort_key(field, it.id)).collect();
@@ -254,15 +295,14 @@ impl Index {
         budget.expect(matches.len())?;
         budget.spend(matches.len() as usize)?;
         let ids = Vec::from_iter(&matches);
-        let scores = match (has_scores, &selection.counts) {
-            (false, _) => Vec::new(),
-            (true, Some(counts)) => self.scores(&query.filter, counts, (&matches, &ids), budget)?,
-            (true, None) => self.scores(
-                &query.filter,
-                &self.counts(&query.filter, budget)?,
-                (&matches, &ids),
-                budget,
-            )?,
+        let own = (*has_scores && selection.counts.is_none())
+            .then(|| self.counts(&query.filter, budget))
+            .transpose()?;
+        let scores = match selection.counts.as_ref().or(own.as_ref()).filter(|_| *has_scores) {
+            Some(counts) => {
+                self.scores((selection.scorer, &query.filter), counts, (&matches, &ids), budget)?
+            }
+            None => Vec::new(),
         };
         let (mut best, mut worst) = (Vec::new(), None);
         let compare = |a: &Candidate, b: &Candidate| self.compare(*order, a, b);

@@ -22,7 +22,7 @@ use crate::text::{self, Language};
 pub(super) type TermId = u32;
 
 /// Stands between two values of a field, so that no phrase spans both.
-const GAP: TermId = TermId::MAX;
+pub(super) const GAP: TermId = TermId::MAX;
 const RECENT_PAIRS_MAX: usize = 128 << 10;
 
 #[derive(Debug)]
@@ -39,7 +39,9 @@ pub(super) struct Terms {
     by_stem: BTreeSet<(Vec<u8>, TermId)>,
     /// By document.
     sequences: Vec<Box<[TermId]>>,
-    /// Of texts, sequences and sets of documents, about.
+    /// The sum of their lengths.
+    records: usize,
+    /// Of the texts of the terms.
     bytes: usize,
 }
 
@@ -60,6 +62,7 @@ impl Terms {
             language,
             by_stem,
             sequences,
+            records: 0,
             bytes: 0,
         }
     }
@@ -137,8 +140,7 @@ impl Terms {
         }
         let mut old =
             std::mem::replace(place(&mut self.sequences, id), sequence[..].into()).into_vec();
-        // A place in the sequence, and in the set of the term.
-        self.bytes = self.bytes + 6 * sequence.len() - 6 * old.len();
+        self.records = self.records + sequence.len() - old.len();
         if old.is_empty() {
             return;
         }
@@ -241,11 +243,21 @@ impl Terms {
         self.by_text.iter().filter(move |(_, term)| is_used(**term)).map(|(text, _)| &**text)
     }
 
+    /// The distinct terms, and the terms in all documents.
+    pub(super) fn counts(&self) -> (usize, usize) {
+        (self.terms.len(), self.records)
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         let stems = self.by_stem.len() * 64;
         let terms = self.terms.capacity() * size_of::<Term>()
             + self.by_text.len() * 56
             + size_of_val(&self.recent[..]);
-        self.bytes + terms + stems + self.sequences.capacity() * size_of::<Box<[TermId]>>()
+        // A record has a place in its sequence, and in the set of its term.
+        self.bytes
+            + 6 * self.records
+            + terms
+            + stems
+            + self.sequences.capacity() * size_of::<Box<[TermId]>>()
     }
 }

@@ -4,16 +4,21 @@ mod parse;
 
 use std::ops::Bound;
 
+use crate::index::space;
+use crate::schema::{FieldKind, Schema};
 use crate::text::TextRules;
 use crate::value::Name;
+use crate::{Result, error, shown};
 pub(crate) use parse::{Context, parse};
 
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(crate) filter: Node,
     pub(crate) nearest: Option<Nearest>,
-    /// The vector of KNN or VECTOR_RANGE. Each hit gets its distance from this vector.
+    /// The last vector of KNN or VECTOR_RANGE. Each hit gets its distance from this vector.
     pub(crate) probe: Option<Probe>,
+    /// The vectors of earlier ranges whose distances have a name.
+    pub(crate) earlier_probes: Vec<Probe>,
 }
 
 /// KNN, for the vector of the probe.
@@ -31,6 +36,8 @@ pub(crate) struct Probe {
     pub(crate) vector: Box<[f32]>,
     /// The name of the distance in the reply.
     pub(crate) name: Name,
+    /// The query has chosen the name.
+    pub(crate) is_named: bool,
 }
 
 /// A field is its position in the schema.
@@ -44,6 +51,8 @@ pub(crate) enum Node {
     /// Matches everything, and only adds to scores.
     Optional(Box<Node>),
     Weighted(f64, Box<Node>),
+    /// An intersection whose text terms must stand close together.
+    Close(Closeness, Vec<Node>),
     Text(TextTerm),
     Tags {
         field: usize,
@@ -65,6 +74,15 @@ pub(crate) enum Node {
         radius: f64,
     },
     Missing(usize),
+}
+
+pub(crate) const SLOP_MAX: usize = i32::MAX as usize;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Closeness {
+    /// The most other words between the terms.
+    pub(crate) slop: Option<usize>,
+    pub(crate) is_ordered: bool,
 }
 
 /// One word, or the words of a phrase, in any of the fields. Each such term has its own count for scores.
@@ -89,6 +107,31 @@ pub(crate) enum Pattern {
         edits: usize,
         rules: TextRules,
     },
+}
+
+impl Query {
+    pub(crate) fn probes(&self) -> impl Iterator<Item = &Probe> {
+        self.earlier_probes.iter().chain(&self.probe)
+    }
+}
+
+impl Probe {
+    pub(crate) fn new(schema: &Schema, field: usize, vector: &[u8]) -> Result<Probe> {
+        let definition = &schema.fields[field];
+        let FieldKind::Vector(spec) = definition.kind else {
+            let (name, kind) = (shown(&definition.name), definition.kind.name());
+            return Err(error(format_args!("Expected a VECTOR field, but `{name}` is {kind}")));
+        };
+        let vector = space::of_bytes(&spec, vector);
+        let vector = vector
+            .map_err(|why| error(format_args!("Error parsing vector similarity query: {why}")))?;
+        Ok(Probe {
+            field,
+            vector,
+            name: [b"__", &definition.name[..], b"_score"].concat().into(),
+            is_named: false,
+        })
+    }
 }
 
 fn escaped(word: &[u8], special: &[u8]) -> Vec<u8> {
@@ -139,11 +182,26 @@ impl Pattern {
 impl Node {
     pub(crate) const NOTHING: Node = Node::Or(Vec::new());
 
+    /// Changes how close the terms of an intersection must be. Any other node stays as it is.
+    fn with_closeness(self, change: impl FnOnce(&mut Closeness)) -> Node {
+        let (mut closeness, nodes) = match self {
+            Node::And(nodes) => (Closeness::default(), nodes),
+            Node::Close(closeness, nodes) => (closeness, nodes),
+            other => return other,
+        };
+        change(&mut closeness);
+        if closeness == Closeness::default() {
+            Node::And(nodes)
+        } else {
+            Node::Close(closeness, nodes)
+        }
+    }
+
     /// The number of leading fields of the schema that contain all fields of this filter.
     pub(crate) fn fields_needed(&self) -> usize {
         match self {
             Node::All => 0,
-            Node::And(nodes) | Node::Or(nodes) => {
+            Node::And(nodes) | Node::Or(nodes) | Node::Close(_, nodes) => {
                 nodes.iter().map(Node::fields_needed).max().unwrap_or(0)
             }
             Node::Not(node) | Node::Optional(node) | Node::Weighted(_, node) => {
@@ -162,7 +220,7 @@ impl Node {
     pub(crate) fn scored_terms(&self) -> Vec<(f64, &TextTerm)> {
         match self {
             Node::Text(term) => vec![(1.0, term)],
-            Node::And(nodes) | Node::Or(nodes) => {
+            Node::And(nodes) | Node::Or(nodes) | Node::Close(_, nodes) => {
                 nodes.iter().flat_map(Node::scored_terms).collect()
             }
             Node::Optional(node) => node.scored_terms(),

@@ -11,8 +11,7 @@ use std::ops::Bound;
 
 use base::number::parse_double;
 
-use super::{Nearest, Node, Pattern, Probe, Query, TextTerm};
-use crate::index::space;
+use super::{Closeness, Nearest, Node, Pattern, Probe, Query, SLOP_MAX, TextTerm};
 use crate::schema::{EFFORT_MAX, FieldKind, Flag, Schema};
 use crate::text::{self, Language, is_separator, take_until};
 use crate::words::{Words, count_of, float_of};
@@ -25,6 +24,7 @@ const DEPTH_MAX: usize = 128;
 const PARAMETER_BYTES_MAX: usize = 16 << 20;
 /// The sum of the numbers of fields of all text terms.
 const TEXT_FIELDS_MAX: usize = 1 << 20;
+const DISTANCES_MAX: usize = 32;
 const NEEDS_INDEXEMPTY: &str =
     "Use `INDEXEMPTY` in field creation in order to index and query for empty strings";
 const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("mi", 1609.34), ("ft", 0.3048)];
@@ -34,7 +34,10 @@ const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("mi", 1609.34), ("
 pub(crate) struct Context<'a> {
     /// Name, value, name, ...
     pub(crate) parameters: &'a [&'a [u8]],
-    pub(crate) is_dialect_1: bool,
+    /// From 2 on, the grammar is the same.
+    pub(crate) dialect: usize,
+    /// SLOP and INORDER, for each intersection.
+    pub(crate) closeness: Closeness,
     /// Words are not stemmed.
     pub(crate) is_verbatim: bool,
     pub(crate) keeps_stop_words: bool,
@@ -42,6 +45,14 @@ pub(crate) struct Context<'a> {
     pub(crate) language: Option<Language>,
     /// INFIELDS. Empty: all text fields.
     pub(crate) text_fields: &'a [&'a [u8]],
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn parameter(&self, name: &[u8]) -> Result<&'a [u8]> {
+        let pair = self.parameters.as_chunks().0.iter().find(|[own, _]| *own == name);
+        pair.map(|[_, value]| *value)
+            .ok_or_else(|| error(format_args!("No such parameter `{}`", shown(name))))
+    }
 }
 
 pub(crate) fn parse(text: &[u8], schema: &Schema, context: &Context<'_>) -> Result<Query> {
@@ -55,7 +66,7 @@ pub(crate) fn parse(text: &[u8], schema: &Schema, context: &Context<'_>) -> Resu
             && (named.is_empty() || named.contains(&&field.name[..]))
     };
     let fields = (0..schema.fields.len()).filter(is_searched).collect();
-    let (depth, parameter_bytes, text_fields, nearest, probe) = Default::default();
+    let (depth, parameter_bytes, text_fields, nearest, probe, earlier_probes) = Default::default();
     let mut parser = Parser {
         text,
         rest: text,
@@ -67,10 +78,16 @@ pub(crate) fn parse(text: &[u8], schema: &Schema, context: &Context<'_>) -> Resu
         text_fields,
         nearest,
         probe,
+        earlier_probes,
     };
     let filter = parser.group()?.unwrap_or(Node::NOTHING);
     match parser.peek() {
-        None => Ok(Query { filter, nearest: parser.nearest, probe: parser.probe }),
+        None => Ok(Query {
+            filter,
+            nearest: parser.nearest,
+            probe: parser.probe,
+            earlier_probes: parser.earlier_probes,
+        }),
         Some(_) => parser.syntax_error(),
     }
 }
@@ -90,6 +107,7 @@ struct Parser<'q> {
     text_fields: usize,
     nearest: Option<Nearest>,
     probe: Option<Probe>,
+    earlier_probes: Vec<Probe>,
 }
 
 fn join(nodes: Vec<Option<Node>>, operator: fn(Vec<Node>) -> Node) -> Option<Node> {
@@ -133,9 +151,7 @@ impl<'q> Parser<'q> {
     }
 
     fn parameter(&mut self, name: &[u8]) -> Result<&'q [u8]> {
-        let pair = self.context.parameters.as_chunks().0.iter().find(|[own, _]| *own == name);
-        let [_, value] =
-            pair.ok_or_else(|| error(format_args!("No such parameter `{}`", shown(name))))?;
+        let value = self.context.parameter(name)?;
         self.parameter_bytes += value.len() + self.context.parameters.len();
         if self.parameter_bytes > PARAMETER_BYTES_MAX {
             return Err(error(format_args!(
@@ -162,7 +178,7 @@ impl<'q> Parser<'q> {
     /// The whole query, or the inside of parentheses.
     fn group(&mut self) -> Parsed {
         let start = self.text.len() - self.rest.len();
-        let node = match self.context.is_dialect_1 {
+        let node = match self.context.dialect == 1 {
             true => self.intersection(|parser| parser.union(Self::factor))?,
             false => self.union(|parser| parser.intersection(Self::factor))?,
         };
@@ -196,12 +212,18 @@ impl<'q> Parser<'q> {
         }
         match nodes.is_empty() && !self.text.trim_ascii().is_empty() {
             true => self.syntax_error(),
-            false => Ok(join(nodes, Node::And)),
+            false => Ok(self.all_of(nodes)),
         }
     }
 
+    fn all_of(&self, nodes: Vec<Option<Node>>) -> Option<Node> {
+        let is_new = nodes.iter().flatten().count() > 1;
+        let node = join(nodes, Node::And)?;
+        Some(if is_new { node.with_closeness(|it| *it = self.context.closeness) } else { node })
+    }
+
     fn factor(&mut self) -> Parsed {
-        let node = match self.peek() {
+        let mut node = match self.peek() {
             _ if self.eat("-") => self.nested(Self::factor)?.map(|node| Node::Not(Box::new(node))),
             _ if self.eat("~") => {
                 self.nested(Self::factor)?.map(|node| Node::Optional(Box::new(node)))
@@ -218,6 +240,18 @@ impl<'q> Parser<'q> {
         for (name, value) in self.attributes()? {
             match &*name.to_ascii_lowercase() {
                 b"weight" => weight = Some(float_of(value, "$weight", 0.0..=1e9)?),
+                b"slop" => {
+                    let slop = (value != b"-1")
+                        .then(|| count_of(value, "$slop", 0..=SLOP_MAX))
+                        .transpose()?;
+                    node = node.map(|node| node.with_closeness(|it| it.slop = slop));
+                }
+                b"inorder" => {
+                    let is_ordered = Words(&[value]).choice(&[("true", true), ("false", false)]);
+                    let is_ordered =
+                        is_ordered.ok_or_else(|| error("$inorder takes true or false"))?;
+                    node = node.map(|node| node.with_closeness(|it| it.is_ordered = is_ordered));
+                }
                 _ => self.vector_attribute(&name, value)?,
             }
         }
@@ -251,7 +285,9 @@ impl<'q> Parser<'q> {
 
     fn vector_attribute(&mut self, name: &[u8], value: &[u8]) -> Result<()> {
         match (&*name.to_ascii_lowercase(), &mut self.probe, &mut self.nearest) {
-            (b"yield_distance_as" | b"as", Some(probe), _) => probe.name = value.into(),
+            (b"yield_distance_as" | b"as", Some(probe), _) => {
+                (probe.name, probe.is_named) = (value.into(), true)
+            }
             (b"ef_runtime", _, Some(nearest)) => {
                 nearest.effort = Some(count_of(value, "EF_RUNTIME", 1..=EFFORT_MAX)?)
             }
@@ -284,10 +320,10 @@ impl<'q> Parser<'q> {
     /// One term. In dialect 1, all words in a row.
     fn terms(&mut self) -> Parsed {
         let mut nodes = vec![self.term()?];
-        while self.context.is_dialect_1 && self.is_at_term() && !self.rest.starts_with(b"\"") {
+        while self.context.dialect == 1 && self.is_at_term() && !self.rest.starts_with(b"\"") {
             nodes.push(self.term()?);
         }
-        Ok(join(nodes, Node::And))
+        Ok(self.all_of(nodes))
     }
 
     fn term(&mut self) -> Parsed {
@@ -331,7 +367,7 @@ impl<'q> Parser<'q> {
         let term = |words: Vec<Pattern>| {
             (!words.is_empty()).then(|| Node::Text(TextTerm { fields: self.fields.clone(), words }))
         };
-        Ok(join(phrases.into_iter().map(term).collect(), Node::And))
+        Ok(self.all_of(phrases.into_iter().map(term).collect()))
     }
 
     fn is_kept(&self, word: &[u8]) -> bool {
@@ -427,7 +463,7 @@ impl<'q> Parser<'q> {
         // Redis finds nothing in a field with NOINDEX, and in dialect 1 nothing in an unknown field.
         let is_unknown = position
             .as_ref()
-            .map_or(self.context.is_dialect_1, |at| self.schema.fields[*at].has(Flag::NoIndex));
+            .map_or(self.context.dialect == 1, |at| self.schema.fields[*at].has(Flag::NoIndex));
         let bracket = ["{", "["].into_iter().find(|it| self.eat(it));
         match bracket {
             Some("{") if is_unknown => self.quoted(b'}').map(|_| Some(Node::NOTHING)),
@@ -453,7 +489,7 @@ impl<'q> Parser<'q> {
         for name in names {
             match self.position(name).and_then(|at| self.check_kind(at, "TEXT").map(|()| at)) {
                 Ok(at) if self.fields.contains(&at) && !fields.contains(&at) => fields.push(at),
-                Err(error) if !self.context.is_dialect_1 => return Err(error),
+                Err(error) if self.context.dialect != 1 => return Err(error),
                 _ => {}
             }
         }
@@ -461,7 +497,7 @@ impl<'q> Parser<'q> {
         let mut nodes = vec![self.factor()?];
         loop {
             let before = self.rest;
-            if !(self.context.is_dialect_1 && self.eat("|") && self.is_at_term()) {
+            if !(self.context.dialect == 1 && self.eat("|") && self.is_at_term()) {
                 self.rest = before;
                 break;
             }
@@ -589,16 +625,14 @@ impl<'q> Parser<'q> {
 
     /// Makes the vector in a parameter the probe of the query, and returns that vector.
     fn set_probe(&mut self, field: usize, parameter: &'q [u8]) -> Result<Box<[f32]>> {
-        let definition = &self.schema.fields[field];
-        let (FieldKind::Vector(spec), Some(name)) = (definition.kind, parameter.strip_prefix(b"$"))
-        else {
-            return self.check_kind(field, "VECTOR").and_then(|()| self.syntax_error());
-        };
-        let vector = space::of_bytes(&spec, self.parameter(name)?);
-        let vector = vector
-            .map_err(|why| error(format_args!("Error parsing vector similarity query: {why}")))?;
-        let name = [b"__", &definition.name[..], b"_score"].concat().into();
-        self.probe = Some(Probe { field, vector: vector.clone(), name });
+        self.check_kind(field, "VECTOR")?;
+        let Some(name) = parameter.strip_prefix(b"$") else { return self.syntax_error() };
+        let probe = Probe::new(self.schema, field, self.parameter(name)?)?;
+        let vector = probe.vector.clone();
+        self.earlier_probes.extend(self.probe.replace(probe).filter(|earlier| earlier.is_named));
+        if self.earlier_probes.len() >= DISTANCES_MAX {
+            return Err(error(format_args!("a query names at most {DISTANCES_MAX} distances")));
+        }
         Ok(vector)
     }
 

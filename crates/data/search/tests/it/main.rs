@@ -3,6 +3,8 @@
 
 mod aggregations;
 mod builds;
+mod hybrid;
 mod queries;
 mod shards;
+mod texts;
 mod vectors;

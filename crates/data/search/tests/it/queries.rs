@@ -95,6 +95,7 @@ fn a_query_equals_a_plain_scan_and_three_shards_answer_as_one_shard() {
         assert_eq!(found, Ok(scanned.collect()), "{query}");
         for (kind, options) in [
             (Kind::Search, "WITHSCORES LIMIT 3 5 DIALECT 2"),
+            (Kind::Search, "WITHSCORES SCORER TFIDF SLOP 1 HIGHLIGHT DIALECT 2"),
             (Kind::Search, "SORTBY tags DESC RETURN 1 price DIALECT 2"),
             (
                 Kind::Aggregate,

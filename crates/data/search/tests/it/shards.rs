@@ -176,7 +176,7 @@ impl Shards {
         more: &[&[u8]],
     ) -> Result<Vec<String>, String> {
         let options = options.split_whitespace().map(str::as_bytes).chain(more.iter().copied());
-        let head = [NAME].into_iter();
+        let head = [NAME].into_iter().chain((kind == Kind::Hybrid).then_some(&b"SEARCH"[..]));
         let words = Vec::from_iter(head.chain([query.as_bytes()]).chain(options));
         let request = Request::parse(kind, &words).map_err(|error| format!("{error:?}"))?;
         let parts = self.parts(&request)?;

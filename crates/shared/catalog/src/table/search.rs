@@ -97,6 +97,32 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Removes an index, and with DD its documents.",
         )
         .arguments(&[string("index"), token("dd", "DD").optional()]),
+    row("ft.hybrid", -7, &[F::Readonly], &[C::Search])
+        .properties(&[P::Searches])
+        .docs(
+            "8.4.0",
+            "O(N) where N is the number of matches of both searches.",
+            "Searches by a query and by a vector, and fuses both results into one ranking.",
+        )
+        .arguments(&[
+            string("index"),
+            string("query").token("SEARCH"),
+            string("scorer").token("SCORER").optional(),
+            block("vsim", &[string("field"), string("vector")]).token("VSIM"),
+            block("knn", &[integer("count"), string("option").multiple()]).token("KNN").optional(),
+            block("range", &[integer("count"), string("option").multiple()])
+                .token("RANGE")
+                .optional(),
+            string("filter").token("FILTER").optional(),
+            block("combine", &[string("method"), integer("count"), string("option").multiple()])
+                .token("COMBINE")
+                .optional(),
+            string("step").optional().multiple(),
+            block("params", &[integer("count"), string("name-and-value").multiple()])
+                .token("PARAMS")
+                .optional(),
+            integer("timeout").token("TIMEOUT").optional(),
+        ]),
     row("ft.info", -2, &[F::Readonly], &[C::Search])
         .properties(&[P::Searches])
         .docs("1.0.0", "O(1)", "Returns the definition, the size and the progress of an index.")

@@ -29,6 +29,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("ft.cursor|del", Handler::Node(query::delete_cursor)),
     ("ft.cursor|read", Handler::Node(query::read_cursor)),
     ("ft.dropindex", Handler::Node(define::drop_index)),
+    ("ft.hybrid", Handler::Node(|cx, args| query::run(cx, args, Kind::Hybrid))),
     ("ft.info", Handler::Node(|cx, args| query::run(cx, args, Kind::Info))),
     ("ft.search", Handler::Node(|cx, args| query::run(cx, args, Kind::Search))),
     ("ft.tagvals", Handler::Node(|cx, args| query::run(cx, args, Kind::TagValues))),

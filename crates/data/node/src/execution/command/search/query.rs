@@ -266,8 +266,7 @@ impl Query<'_> {
             Input::Hits(reader) => (reader.bytes(), reader.is_reducing()),
             Input::Parts(parts) => (decoded_bytes(parts), false),
         };
-        // Even few rows can take long in the expressions of an aggregation.
-        let has_steps = is_reducing || self.request.kind == Kind::Aggregate && !is_part;
+        let has_steps = is_reducing || self.request.may_finish_slowly() && !is_part;
         if !may_park(cx) || bytes <= SHORT_ANSWER_BYTES_MAX && !has_steps {
             let until = wait.until;
             return Ok(answer.make(self.request, input, &|| awake_clock() >= until)?);
