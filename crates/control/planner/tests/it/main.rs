@@ -163,6 +163,29 @@ fn switchover() {
 }
 
 #[test]
+fn a_switchover_waits_for_the_indexes_of_its_target_unless_it_is_urgent() {
+    for (master_ms, target_ms, timeout_ms, is_fenced) in [
+        (0, 200, 10_000, true),
+        (0, 4000, 10_000, false),
+        (3900, 4000, 10_000, true),
+        (0, 4000, 3000, true),
+    ] {
+        let mut world = World::read(&format!(
+            "shard epoch 3 held node-1 pid 10 in-sync node-1,node-2 switchover node-2\n\
+             node-1 runs 10 master 3 ready at 3-500 indexing {master_ms}\n\
+             node-2 runs 20 replica 3 ready at 3-500 indexing {target_ms}"
+        ));
+        let shard = world.desired.shards.get_mut(&ShardId(0)).expect("a shard");
+        shard.switchover.as_mut().expect("a switchover").timeout_ms = timeout_ms;
+        assert_eq!(
+            plan(&world).contains("fence"),
+            is_fenced,
+            "{master_ms} {target_ms} {timeout_ms}"
+        );
+    }
+}
+
+#[test]
 fn disk() {
     check("disk.txt", plan);
 }

@@ -41,6 +41,7 @@ fn world(facts: &str) -> World {
     let text = facts.split(' ').fold(HEALTHY.to_owned(), |text, fact| match fact {
         "behind" => text.replace("node-1,node-2", "node-1"),
         "no-successor" => text.replace("host b runs", "host b priority 0 runs"),
+        "indexing" => text.replace("replica 3 ready", "replica 3 ready indexing 4000"),
         "strict" => text + "\ndurability strict",
         "proxy-down" => text.replace("serves", "down"),
         "alone" => text
@@ -159,6 +160,11 @@ fn each_step_forward_needs_a_healthy_cluster() {
         ("nnnn", "node-1", "switchover"),
         ("nnnn", "node-1 no-successor", "wait: no replica of shard-0 of a can take over"),
         ("nnnn", "node-1 no-successor force", "node-1"),
+        (
+            "nnnn",
+            "node-1 indexing",
+            "wait: node-2 of a is building its search indexes (160000 keys, about 4 s)",
+        ),
         ("nnnn", "node-1 no-disk", "switchover"),
         ("nnnn", "node-1 alone no-disk", "new node"),
         ("nnnn", "node-1 alone no-disk full force", "node-1"),

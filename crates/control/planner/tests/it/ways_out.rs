@@ -706,3 +706,28 @@ fn a_move_is_committed_only_when_the_taker_has_as_many_copies() {
     assert_eq!(step(&mut shop, &[1, 2]), fence(true));
     assert!(matches!(step(&mut shop, &[1, 2]), Some(SlotChange::CommitMove { .. })));
 }
+
+#[test]
+fn a_move_is_fenced_only_when_the_taker_has_built_its_indexes() {
+    for (debt, is_fenced) in [
+        (json!({"ms": 4000}), false),
+        (json!({"vectors": 50_000}), false),
+        (json!({"ms": 50}), true),
+    ] {
+        let mut shop = Shop::moving(&[], json!({"id": 1, "do": "take", "stage": "copying"}));
+        shop.told = Box::new(move |node, state| match node.0 {
+            1 => {
+                state["moves"] = json!([{"id": 1, "do": "take", "stage": "following", "op": 9}]);
+                (state["set_held"], state["index_debt"]) = (json!(u32::MAX), debt.clone());
+            }
+            5 => state["moves"] = json!([{"id": 1, "do": "give", "stage": "fenced", "op": 9}]),
+            _ => {}
+        });
+        shop.state.shards.get_mut(&ShardId(0)).expect("the taker").in_sync =
+            [1, 2].map(NodeId).into();
+        shop.pass(0);
+        shop.pass(40_000);
+        let fence = Command::ChangeSlots(SlotChange::FenceMove { id: 1, fenced: true });
+        assert_eq!(decide(&shop.state, &shop.observed, shop.now).contains(&fence), is_fenced);
+    }
+}

@@ -19,6 +19,7 @@
 //!   node-1 runs 10 master 3 ready at 3-500 held 5     the version of the set that all hold; the newest is always 5
 //!   node-1 runs 10 master 3 ready at 3-500 acts     takes writes
 //!   node-1 runs 10 master 3 ready at 3-500 acts serves 127.0.0.1:7000
+//!   node-2 runs 20 replica 3 ready at 3-500 indexing 4000     the debt of its search indexes, ms
 //!   node-1 exited 10 signal 9 seen 10000
 //!   node-1 ended 10                           as it was told to
 //!   node-2 runs 20 replica 3 ready at 3-500 lag 4 answered 9950
@@ -329,6 +330,10 @@ fn see_state<'a>(state: &mut NodeState, word: &str, mut next: impl FnMut() -> &'
         "syncing" => state.phase = NodePhase::Syncing,
         "ready" => state.phase = NodePhase::Ready,
         "fenced" => state.fenced = true,
+        "indexing" => {
+            let ms = next().parse().expect("ms");
+            state.index_debt = Some(api::IndexDebt { keys: 40 * ms, ms, ..Default::default() });
+        }
         "serves" => state.endpoint = Some(next().parse().expect("an address")),
         "held" => state.set_held = next().parse().expect("version"),
         "error" => state.error = Some(next().to_owned()),
