@@ -38,7 +38,7 @@ JOBS_AFTER_EVENT = 10
 PYTHON_ENVIRONMENTS = {
     "python": ("rq", "celery", "huey", "dramatiq", "django", "channels"),
     "arq": ("arq",),
-    "search": ("langgraph", "langchain", "redisvl"),
+    "search": ("langgraph", "langchain", "redisvl", "agno"),
     "om": ("om",),
     "llama": ("llama",),
 }
@@ -50,7 +50,10 @@ FRAMEWORKS: dict[str, tuple[Path, list[str]]] = {
         for environment, names in PYTHON_ENVIRONMENTS.items()
         for name in names
     },
-    **{name: (INSTALLED, ["node", f"{name}.mjs"]) for name in ("bullmq", "bull", "bee-queue", "keyv", "ioredis")},
+    **{
+        name: (INSTALLED, ["node", f"{name}.mjs"])
+        for name in ("bullmq", "bull", "bee-queue", "keyv", "ioredis", "langchain-js", "langgraph-js")
+    },
 }
 
 
