@@ -330,7 +330,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("maxmemory", memory(0, u64::MAX), "0").about("most memory for the data, without buffers of clients and log; 0: no limit; see `maxmemory-policy`"),
     row("maxmemory-clients", Kind::MemoryOrPercent, "0").in_instances("auto").formerly("0").about("most memory for all clients together: the largest clients are disconnected first, except those with CLIENT NO-EVICT. `auto`: a [bound for large buffers](limits.md#buffers-of-clients), also in proxies; 0: no limit. For an instance the default is `auto`"),
     row("maxmemory-eviction-tenacity", int(0, 100), "10").about("how long one command may evict keys; eviction continues in the next turns"),
-    row("maxmemory-policy", Kind::Choice(POLICIES), "noeviction").about("which keys are evicted above `maxmemory`; `noeviction` refuses writes that add data; `allkeys-lrfu` [misses least](../guides/cache.md#eviction-and-expiry)"),
+    row("maxmemory-policy", Kind::Choice(POLICIES), "noeviction").about("which keys are evicted above `maxmemory`; `noeviction` refuses writes that add data; `allkeys-lrfu` [resists scans](../guides/cache.md#eviction-and-expiry)"),
     row("maxmemory-samples", int(1, 64), "5").about("keys compared for each eviction"),
     row("min-replicas-max-lag", NATURAL, "10").alias("min-slaves-max-lag").about("seconds that a replica may lag to count for `min-replicas-to-write`; 0: nothing is refused"),
     row("min-replicas-to-write", NATURAL, "0").alias("min-slaves-to-write").about("a master refuses writes (NOREPLICAS) while fewer replicas are within `min-replicas-max-lag`; replicas of Redis count for `pollux server` only"),
