@@ -31,7 +31,8 @@ macro_rules! pages {
 const TOPICS: &[(&str, &str)] = pages! {
     "start": "first-hour" "concepts";
     "guides": "install" "production" "container" "kubernetes" "kubernetes-operations" "hosts" "addresses" "sentinel"
-        "instances" "cache" "durability" "secure" "cluster" "scaling" "transactions" "queues" "hot-keys" "json" "search" "bloom"
+        "instances" "cache" "durability" "secure" "cluster" "scaling" "transactions" "queues" "hot-keys" "json" "search"
+        "text-search" "bloom"
         "restore" "backup" "stores" "migrate" "cutover" "import" "console" "users" "monitoring" "alarms" "api" "drills"
         "memory" "upgrade" "rollback" "host-failures" "config-servers" "zones" "regions" "region-failures";
     "reference": "settings" "commands" "compatibility" "limits" "combinations" "conflicts" "alarm-rules" "metrics" "input"
