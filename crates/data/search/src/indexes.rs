@@ -102,6 +102,7 @@ pub struct Indexes {
     scans: BTreeMap<u64, Scan>,
     jobs: Vec<GraphJob>,
     reads: u64,
+    is_query_behind: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -142,6 +143,11 @@ impl Indexes {
         std::mem::take(&mut self.jobs)
     }
 
+    /// Whether a query has had to wait for noted keys since the last call.
+    pub fn take_is_query_behind(&mut self) -> bool {
+        std::mem::take(&mut self.is_query_behind)
+    }
+
     /// Counts the keys that were read, so that the caller can measure the time of one read.
     pub fn reads(&self) -> u64 {
         self.reads
@@ -170,6 +176,7 @@ impl Indexes {
         let id = self.open(shard.store, db, name)?.id;
         self.catch_up(id, shard, true, is_over);
         let entry = &self.entries[&id];
+        self.is_query_behind |= entry.left > 0 && !entry.is_frozen() && !entry.is_new();
         let unread =
             entry.unread() + entry.scan.map_or(0, |scan| self.unscanned(scan, shard.store.db(db)));
         Ok(Status {
@@ -198,7 +205,7 @@ impl Indexes {
     }
 
     fn catch_up(&mut self, id: u64, shard: &mut Shard<'_>, is_awaited: bool, is_over: IsOver<'_>) {
-        let before = self.reads;
+        let (before, was_new) = (self.reads, self.entries[&id].is_new());
         loop {
             if let Entry { scan: Some(scan), db, .. } = self.entries[&id] {
                 self.scan(scan, shard.store.db(db));
@@ -209,8 +216,10 @@ impl Indexes {
                 break;
             }
         }
-        if self.reads > before {
-            self.jobs.extend(self.entries[&id].index.graph_jobs(BUILDERS_MAX));
+        // Queries wait for the first build, but not for the graphs. So the build has the cores first.
+        let entry = &self.entries[&id];
+        if !entry.is_new() && (was_new || self.reads > before) {
+            self.jobs.extend(entry.index.graph_jobs(BUILDERS_MAX));
         }
     }
 

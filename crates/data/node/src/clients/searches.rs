@@ -163,8 +163,8 @@ impl Searches {
         let result = work(&mut self.indexes, &mut keys.for_indexes(), &|| awake_clock() >= until);
         if self.indexes.reads() > reads {
             self.speed.note(awake_clock().since(begin), self.indexes.reads() - reads);
-            self.builders.start(self.indexes.take_graph_jobs());
         }
+        self.builders.start(self.indexes.take_graph_jobs());
         result
     }
 
@@ -205,10 +205,11 @@ impl Searches {
         }
         let debt = self.indexes.debt(keys.store());
         keys.index_debt_bytes = debt.added_bytes as u64;
-        keys.is_index_behind = debt.noted > 0
-            && !env.is_loading
-            && self.speed.is_at_bound(&debt, env.limits.maxmemory);
-        if !self.waits.is_empty() && !self.ready(env, keys, begin).is_empty() {
+        // A query needs a moment without debt. Writers that refill the debt to its bound would starve the query.
+        let is_query_behind = self.indexes.take_is_query_behind();
+        let is_at_bound = debt.noted > 0 && self.speed.is_at_bound(&debt, env.limits.maxmemory);
+        keys.is_index_behind = !env.is_loading && (is_query_behind || is_at_bound);
+        if is_query_behind || !self.waits.is_empty() && !self.ready(env, keys, begin).is_empty() {
             self.rest = Some(Duration::ZERO);
         }
     }

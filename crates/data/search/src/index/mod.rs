@@ -14,6 +14,7 @@ mod matching;
 mod numbers;
 mod postings;
 mod proximity;
+mod recent;
 mod scores;
 mod select;
 mod sketch;

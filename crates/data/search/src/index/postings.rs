@@ -4,47 +4,73 @@ use roaring::RoaringBitmap;
 
 use super::Id;
 
-/// Never empty. Most terms and vectors are in a single document.
+/// With this many, a term fills one cache line.
+const NEWEST_MAX: usize = 5;
+
+/// Each access to the set takes two further cache misses, so new documents join the set in groups.
+/// Most terms and vectors have so few documents that their set stays empty. A document may be in both parts.
 #[derive(Debug)]
-pub(super) enum Postings {
-    One(Id),
-    Many(RoaringBitmap),
+pub(super) struct Postings {
+    older: RoaringBitmap,
+    newest: [Id; NEWEST_MAX],
+    newest_count: u8,
 }
 
 impl Postings {
-    #[inline]
-    pub(super) fn insert(&mut self, id: Id) {
-        match self {
-            Postings::One(only) if *only == id => {}
-            Postings::One(only) => *self = Postings::Many([*only, id].into()),
-            // During a build the ids ascend, and appending needs no search.
-            Postings::Many(ids) => _ = ids.try_push(id).is_ok() || ids.insert(id),
-        }
+    pub(super) fn of(id: Id) -> Postings {
+        Postings { older: RoaringBitmap::new(), newest: [id; NEWEST_MAX], newest_count: 1 }
     }
 
-    /// Removes a document that is present. Returns whether other documents are left. If not, the caller drops this value.
-    pub(super) fn remove(&mut self, id: Id) -> bool {
-        let Postings::Many(ids) = self else { return false };
-        ids.remove(id);
-        if let Some(only) = ids.min().filter(|first| ids.max() == Some(*first)) {
-            *self = Postings::One(only);
+    pub(super) fn older(&self) -> &RoaringBitmap {
+        &self.older
+    }
+
+    #[inline]
+    fn newest(&self) -> &[Id] {
+        &self.newest[..usize::from(self.newest_count)]
+    }
+
+    pub(super) fn newest_among(&self, within: &RoaringBitmap) -> impl Iterator<Item = Id> {
+        self.newest().iter().copied().filter(|id| within.contains(*id))
+    }
+
+    #[inline]
+    pub(super) fn insert(&mut self, id: Id) {
+        if self.newest().contains(&id) {
+            return;
         }
-        true
+        if self.newest().len() == NEWEST_MAX {
+            for id in self.newest {
+                // During a build the ids ascend, and appending needs no search.
+                _ = self.older.try_push(id).is_ok() || self.older.insert(id);
+            }
+            self.newest_count = 0;
+        }
+        self.newest[usize::from(self.newest_count)] = id;
+        self.newest_count += 1;
+    }
+
+    /// Returns whether other documents are left.
+    pub(super) fn remove(&mut self, id: Id) -> bool {
+        self.older.remove(id);
+        if let Some(at) = self.newest().iter().position(|other| *other == id) {
+            self.newest_count -= 1;
+            self.newest[at] = self.newest[usize::from(self.newest_count)];
+        }
+        self.newest_count > 0 || !self.older.is_empty()
     }
 
     #[inline]
     pub(super) fn intersects(&self, documents: &RoaringBitmap) -> bool {
-        match self {
-            Postings::One(id) => documents.contains(*id),
-            Postings::Many(ids) => !ids.is_disjoint(documents),
-        }
+        self.newest_among(documents).next().is_some()
+            || !self.older.is_empty() && !self.older.is_disjoint(documents)
     }
 
     /// Adds the documents that are among `within` to `found`.
     pub(super) fn add_to(&self, found: &mut RoaringBitmap, within: &RoaringBitmap) {
-        match self {
-            Postings::One(id) => found.extend(within.contains(*id).then_some(*id)),
-            Postings::Many(ids) => *found |= ids & within,
+        found.extend(self.newest_among(within));
+        if !self.older.is_empty() {
+            *found |= &self.older & within;
         }
     }
 }

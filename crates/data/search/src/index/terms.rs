@@ -4,16 +4,15 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::BuildHasher;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use foldhash::fast::RandomState;
 use roaring::{MultiOps, RoaringBitmap};
 use slab::Slab;
 
 use super::budget::{Budget, Halt};
 use super::postings::Postings;
+use super::recent::Recent;
 use super::{Id, place};
 use crate::query::Pattern;
 use crate::schema::{Field, FieldKind, Flag, Schema};
@@ -23,16 +22,12 @@ pub(super) type TermId = u32;
 
 /// Stands between two values of a field, so that no phrase spans both.
 pub(super) const GAP: TermId = TermId::MAX;
-const RECENT_PAIRS_MAX: usize = 128 << 10;
 
 #[derive(Debug)]
 pub(super) struct Terms {
     by_text: BTreeMap<Arc<[u8]>, TermId>,
     terms: Slab<Term>,
-    /// A cache of `by_text` by hash, in pairs with the newer term first. An entry may be outdated, so a look-up compares the text.
-    /// Unlike a hash table, this cache is bounded and never rehashes.
-    recent: Vec<[TermId; 2]>,
-    hasher: RandomState,
+    recent: Recent,
     /// `None`: the field has no stems.
     language: Option<Language>,
     /// The terms that differ from their stems.
@@ -53,12 +48,11 @@ struct Term {
 
 impl Terms {
     pub(super) fn new(language: Option<Language>) -> Terms {
-        let (by_text, terms, hasher, by_stem, sequences) = Default::default();
+        let (by_text, terms, by_stem, sequences) = Default::default();
         Terms {
             by_text,
             terms,
-            recent: vec![[GAP; 2]],
-            hasher,
+            recent: Recent::new(),
             language,
             by_stem,
             sequences,
@@ -109,24 +103,18 @@ impl Terms {
     /// The id of a term. A new term begins with the document `id`.
     #[inline]
     fn term_for(&mut self, text: &[u8], id: Id) -> TermId {
-        let at = self.hasher.hash_one(text) as usize & (self.recent.len() - 1);
-        let is_it =
-            |term: &TermId| self.terms.get(*term as usize).is_some_and(|it| *it.text == *text);
-        if let Some(term) = self.recent[at].into_iter().find(is_it) {
+        if let Some(term) = self.recent.get(text, |term| *self.terms[term as usize].text == *text) {
             return term;
         }
         let term = self.by_text.get(text).copied().unwrap_or_else(|| self.add(text, id));
-        self.recent[at] = [term, self.recent[at][0]];
-        if self.recent.len() < (2 * self.terms.len()).min(RECENT_PAIRS_MAX) {
-            self.recent = vec![[GAP; 2]; 2 * self.recent.len()];
-        }
+        self.recent.insert(text, term, self.terms.len());
         term
     }
 
     fn add(&mut self, text: &[u8], id: Id) -> TermId {
         let text = Arc::<[u8]>::from(text);
         let term =
-            self.terms.insert(Term { text: text.clone(), documents: Postings::One(id) }) as TermId;
+            self.terms.insert(Term { text: text.clone(), documents: Postings::of(id) }) as TermId;
         self.by_stem.extend(self.stem(&text).map(|stem| (stem, term)));
         self.bytes += text.len();
         self.by_text.insert(text, term);
@@ -160,6 +148,7 @@ impl Terms {
         }
         let Term { text, .. } = self.terms.remove(term as usize);
         self.by_text.remove(&text);
+        self.recent.remove(&text);
         if let Some(stem) = self.stem(&text) {
             self.by_stem.remove(&(stem, term));
         }
@@ -221,10 +210,9 @@ impl Terms {
     ) -> Result<RoaringBitmap, Halt> {
         let (mut singles, mut sets) = (Vec::new(), Vec::new());
         for term in terms {
-            match &self.terms[*term as usize].documents {
-                Postings::One(id) => singles.extend(within.contains(*id).then_some(*id)),
-                Postings::Many(ids) => sets.push(ids),
-            }
+            let documents = &self.terms[*term as usize].documents;
+            singles.extend(documents.newest_among(within));
+            sets.extend(Some(documents.older()).filter(|ids| !ids.is_empty()));
         }
         budget.spend(
             16 * terms.len() + sets.iter().map(|ids| ids.len() as usize / 8).sum::<usize>(),
@@ -252,7 +240,7 @@ impl Terms {
         let stems = self.by_stem.len() * 64;
         let terms = self.terms.capacity() * size_of::<Term>()
             + self.by_text.len() * 56
-            + size_of_val(&self.recent[..]);
+            + self.recent.memory_bytes();
         // A record has a place in its sequence, and in the set of its term.
         self.bytes
             + 6 * self.records

@@ -112,7 +112,7 @@ impl Vectors {
             return node;
         }
         let vector = Vector::new(vector);
-        let node = self.nodes.insert(Node { vector: vector.clone(), documents: Postings::One(id) });
+        let node = self.nodes.insert(Node { vector: vector.clone(), documents: Postings::of(id) });
         let node = NodeId::try_from(node).expect("a shard has fewer than 2^32 vectors");
         self.by_hash.insert((hash, node));
         if let Some(graph) = &self.graph {

@@ -71,10 +71,13 @@ impl Entry {
         self.backlog.len() + self.index.unfilled()
     }
 
+    /// The first build has not ended.
+    pub(super) fn is_new(&self) -> bool {
+        self.scan.is_some() || !self.backlog.is_empty()
+    }
+
     pub(super) fn is_building(&self) -> bool {
-        self.scan.is_some()
-            || !self.backlog.is_empty()
-            || self.index.filled_fields() < self.schema.fields.len()
+        self.is_new() || self.index.filled_fields() < self.schema.fields.len()
     }
 
     pub(super) fn has_work(&self, store: &Store) -> bool {
@@ -85,8 +88,7 @@ impl Entry {
     pub(super) fn is_current(&self, shard: &Shard<'_>) -> bool {
         // The caller has made one clone.
         let starves = self.is_building() && Arc::strong_count(&self.index) > 2;
-        self.scan.is_none()
-            && self.backlog.is_empty()
+        !self.is_new()
             && !starves
             && self.index.served == shard.served
             && self.noted(shard.store) == 0

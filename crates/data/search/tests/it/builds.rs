@@ -1,6 +1,9 @@
 //! What an index reads, and when: its first build, new fields, its filter, and its debt.
 
+use std::collections::BTreeMap;
+
 use search::{Definition, TextRules};
+use store::Rng;
 use wire::effect::Effect;
 
 use crate::shards::Shards;
@@ -93,4 +96,55 @@ fn the_debt_counts_memory_only_for_new_documents() {
     assert!(debt(&mut shards).added_bytes > 0);
     shards.settle();
     assert_eq!(debt(&mut shards), search::Debt::default());
+}
+
+#[test]
+fn a_graph_begins_when_the_first_build_has_ended() {
+    let mut shards = Shards::new(1, "SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2");
+    for key in 0..DOCUMENTS {
+        shards.put(&key.to_string(), &[("v", &(key as f32).to_le_bytes())]);
+    }
+    let member = &mut shards.0[0];
+    while !member.slice().is_current {
+        assert!(member.indexes.take_graph_jobs().is_empty());
+    }
+    assert!(!member.indexes.take_graph_jobs().is_empty());
+}
+
+#[test]
+fn a_query_that_waits_for_written_keys_asks_to_hold_the_writers() {
+    let mut shards = filled(OLD);
+    shards.0[0].slice();
+    shards.put("doc:new", &[("t", b"desk")]);
+    shards.put("doc:newer", &[("t", b"desk")]);
+    // The writers have not caused the first build.
+    assert!(!shards.0[0].slice().is_current && !shards.0[0].indexes.take_is_query_behind());
+    shards.settle();
+    (0..10).for_each(|key| shards.put(&format!("doc:{key}"), &[("t", b"desk")]));
+    let member = &mut shards.0[0];
+    for _ in 1..10 {
+        assert!(!member.slice().is_current && member.indexes.take_is_query_behind());
+    }
+    assert!(member.slice().is_current && !member.indexes.take_is_query_behind());
+}
+
+#[test]
+fn terms_that_begin_alike_stay_apart_while_they_come_and_go() {
+    let tags = Vec::from_iter((0..40).map(|at| "a".repeat(8 + at / 5) + &(at % 5).to_string()));
+    let (mut shards, mut rng) = (Shards::new(1, "SCHEMA t TAG"), Rng::new(1));
+    let mut tag_of = BTreeMap::new();
+    for _ in 0..300 {
+        for _ in 0..10 {
+            // The first tags have many documents, and the last tags often have none.
+            let at = (rng.next_u64() % (1 + rng.next_u64() % 40)) as usize;
+            let key = (10 + rng.next_u64() % 90).to_string();
+            shards.put(&key, &[("t", tags[at].as_bytes())]);
+            tag_of.insert(key, at);
+        }
+        for (at, tag) in tags.iter().enumerate().step_by(3) {
+            let keys = tag_of.iter().filter(|(_, own)| **own == at).map(|(key, _)| &key[..]);
+            let found = shards.keys(&format!("@t:{{{tag}}}"), "LIMIT 0 100");
+            assert_eq!(found, Vec::from_iter(keys).join(" "), "{tag}");
+        }
+    }
 }
