@@ -308,6 +308,20 @@ pub struct TransferReport {
     pub error: Option<String>,
     /// The worker is new: what was said before of archives that are not named here still holds.
     pub is_starting: bool,
+    /// The archives in stores of this host that get no more log, because their nodes have moved away.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub left: Vec<LeftArchive>,
+}
+
+/// An archive that a host no longer writes. A restore still reads that archive.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LeftArchive {
+    pub shard: ShardId,
+    pub timeline: ShardId,
+    /// As a policy names the store.
+    pub store: String,
+    /// The newest parts of the history that can be restored, each from its first point to its second.
+    pub spans: Vec<(Point, Point)>,
 }
 
 /// What an archive still needs of the logs of its shard.

@@ -70,9 +70,9 @@ pub use backup::{
     ARCHIVE_WAIT_MS_MAX, ArchiveOrder, ArchiveState, Backup, BackupFile, BackupOrder, BackupPolicy,
     ChangeBackupPolicy, Check, CheckOutcome, DeletedInstance, Description, Destination, Examples,
     ExportBackup, Exported, FindBackups, FormerName, JobResult, JobState, JobStatus, KeysOutcome,
-    KeysRequest, LogNeed, NEVER, Origin, Point, RecoveryPlan, RecoveryStatus, RestoreRequest,
-    Restored, Restoring, SHARED, Seed, ShardPlan, Target, TargetNode, TransferJob, TransferReport,
-    TransferTask, Undelete, is_shared,
+    KeysRequest, LeftArchive, LogNeed, NEVER, Origin, Point, RecoveryPlan, RecoveryStatus,
+    RestoreRequest, Restored, Restoring, SHARED, Seed, ShardPlan, Target, TargetNode, TransferJob,
+    TransferReport, TransferTask, Undelete, is_shared,
 };
 pub use browse::{
     Bytes, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest, CutItem,

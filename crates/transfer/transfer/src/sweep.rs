@@ -70,7 +70,10 @@ pub(crate) fn sweep(
 }
 
 /// `None`: nobody has signed.
-fn signature(store: &Store, folder: ShardFolder) -> Result<Option<Signature>, TransferError> {
+pub(crate) fn signature(
+    store: &Store,
+    folder: ShardFolder,
+) -> Result<Option<Signature>, TransferError> {
     match store.get(&folder.file(&FileName::Shard)) {
         Ok(text) => Ok(serde_json::from_slice(&text).ok()),
         Err(error) if error.is_missing() => Ok(None),

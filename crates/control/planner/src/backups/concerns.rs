@@ -9,6 +9,7 @@ use base::{ShardId, Tick, UnixMs};
 use super::catalog::{Found, find_all};
 use super::due::trouble;
 use super::schedule::Schedule;
+use super::window::Window;
 use crate::backups::model::BackupChange;
 use crate::observed::Observed;
 use crate::state::{Instance, Node, State};
@@ -44,14 +45,16 @@ pub fn status(
         let known = RecoveryStatus { newest_verified, warnings, ..Default::default() };
         return (policy.is_on() || known != RecoveryStatus::default()).then_some(known);
     }
-    let reaches: Option<Vec<(Point, Point)>> =
-        archives.iter().map(|archive| archive.reach).collect();
-    let reaches = reaches.unwrap_or_default();
-    let from_ms = begin(reaches.iter().map(|(from, _)| from));
-    let to_ms = reaches.iter().map(|(_, to)| to.at_ms).min();
-    let mut gaps: Vec<(UnixMs, UnixMs)> = archives
+    let windows = Vec::from_iter(
+        archives.iter().filter_map(|archive| Window::of(&observed.backups, archive, &policy.store)),
+    );
+    let have_all_begun = windows.len() == archives.len();
+    let from_ms = begin(windows.iter().map(|window| &window.begin)).filter(|_| have_all_begun);
+    let to_ms =
+        archives.iter().map(|archive| archive.reach.map(|(_, to)| to.at_ms)).min().flatten();
+    let mut gaps: Vec<(UnixMs, UnixMs)> = windows
         .iter()
-        .flat_map(|archive| archive.gaps.iter().map(|(from, to)| (from.at_ms, to.at_ms)))
+        .flat_map(|window| window.gaps.iter().map(|(from, to)| (from.at_ms, to.at_ms)))
         .filter(|(_, end)| from_ms.is_none_or(|from| *end > from))
         .collect();
     gaps.sort_unstable();
@@ -109,7 +112,8 @@ pub(crate) fn topics(
     }
     let backups = desired.backups_of(&instance.name);
     let behind = backups.policy.is_on().then(|| why_behind(desired, observed, instance, now));
-    let gap = (backups.policy.window_seconds > 0).then(|| newest_gap(observed, instance));
+    let gap = (backups.policy.window_seconds > 0)
+        .then(|| newest_gap(observed, instance, &backups.policy.store));
     // A new leader, and one that was started with all others, give the next backup the time that it takes.
     let late = why_late(desired, observed, instance);
     let late = late.filter(|_| backups.is_late || !is_new(observed, now));
@@ -216,9 +220,10 @@ fn warnings(observed: &Observed, instance: &Instance) -> BTreeSet<String> {
 }
 
 /// The newest part of the recovery window that is missing.
-fn newest_gap(observed: &Observed, instance: &Instance) -> Option<String> {
+fn newest_gap(observed: &Observed, instance: &Instance, store: &str) -> Option<String> {
     let archives = instance.shards.iter().filter_map(|id| observed.backups.archive(instance, *id));
-    let (from, to) = archives.flat_map(|archive| &archive.gaps).max_by_key(|gap| gap.1)?;
+    let windows = archives.filter_map(|archive| Window::of(&observed.backups, archive, store));
+    let (from, to) = windows.flat_map(|window| window.gaps).max_by_key(|gap| gap.1)?;
     Some(format!(
         "it cannot be restored as of {} to {}: the store does not have that part of its history",
         DateTime::of(from.at_ms),

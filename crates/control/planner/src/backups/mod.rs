@@ -22,6 +22,7 @@ mod schedule;
 mod secrets;
 pub(crate) mod seen;
 pub(crate) mod state;
+mod window;
 
 pub(crate) use archivers::follow_reports;
 pub use archivers::needs;

@@ -4,7 +4,7 @@ pub(super) mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{ArchiveState, LogNeed, TransferReport, is_shared};
+use api::{ArchiveState, LeftArchive, LogNeed, TransferReport, is_shared};
 use base::{NodeId, Position, ShardId, Tick, UnixMs};
 
 use self::sharing::{Sharing, SharingTest};
@@ -119,6 +119,11 @@ fn unattended(mut archive: ArchiveState, error: Option<&String>, ms: u64) -> Arc
     archive
 }
 
+fn shards_in(report: &TransferReport) -> impl Iterator<Item = ShardId> {
+    let left = report.left.iter().map(|archive| archive.shard);
+    report.archives.iter().map(|archive| archive.shard).chain(left)
+}
+
 impl SeenBackups {
     /// Takes in what the worker of a host says. While it starts, or does not run, what it said before of its archives still holds.
     pub fn hear(&mut self, host: &str, mut report: TransferReport, now: Tick) {
@@ -129,13 +134,16 @@ impl SeenBackups {
                 report.archives.iter().map(|archive| archive.node).collect();
             let others =
                 former.archives.into_iter().filter(|archive| !told.contains(&archive.node));
+            if report.left.is_empty() {
+                report.left = former.left;
+            }
             let error = report.error.as_ref();
             report
                 .archives
                 .extend(others.map(|archive| unattended(archive, error, now.ms_since(at))));
         }
-        for archive in &report.archives {
-            self.archivers.entry(archive.shard).or_default().insert(host.to_owned());
+        for shard in shards_in(&report) {
+            self.archivers.entry(shard).or_default().insert(host.to_owned());
         }
         self.reports.insert(host.to_owned(), (now, report));
     }
@@ -174,7 +182,7 @@ impl SeenBackups {
         self.archivers.retain(|shard, hosts| {
             hosts.retain(|host| {
                 let report = self.reports.get(host);
-                report.is_some_and(|(_, it)| it.archives.iter().any(|it| it.shard == *shard))
+                report.is_some_and(|(_, it)| shards_in(it).any(|it| it == *shard))
             });
             !hosts.is_empty()
         });
@@ -239,13 +247,25 @@ impl SeenBackups {
     }
 
     /// The archives of the shard, each with its host.
-    fn archives_of(&self, shard: ShardId) -> impl Iterator<Item = (&str, &ArchiveState)> {
-        let hosts = self.archivers.get(&shard).into_iter().flatten();
-        let reports = hosts.filter_map(|host| self.reports.get_key_value(host));
-        reports.flat_map(move |(host, (_, report))| {
+    pub(super) fn archives_of(
+        &self,
+        shard: ShardId,
+    ) -> impl Iterator<Item = (&str, &ArchiveState)> {
+        self.reports_of(shard).flat_map(move |(host, report)| {
             let archives = report.archives.iter().filter(move |archive| archive.shard == shard);
-            archives.map(move |archive| (host.as_str(), archive))
+            archives.map(move |archive| (host, archive))
         })
+    }
+
+    /// The archives of the shard on hosts that no longer have a node of that shard.
+    pub(super) fn left_archives_of(&self, shard: ShardId) -> impl Iterator<Item = &LeftArchive> {
+        let archives = self.reports_of(shard).flat_map(|(_, report)| &report.left);
+        archives.filter(move |archive| archive.shard == shard)
+    }
+
+    fn reports_of(&self, shard: ShardId) -> impl Iterator<Item = (&str, &TransferReport)> {
+        let hosts = self.archivers.get(&shard).into_iter().flatten();
+        hosts.filter_map(|host| Some((host.as_str(), &self.reports.get(host)?.1)))
     }
 
     /// Hosts whose workers can use the store, the best first: one that uses it already has what it needs for that.

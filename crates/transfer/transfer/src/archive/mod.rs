@@ -50,7 +50,7 @@ use crate::names::{FileName, InstanceFolder, LogName};
 use crate::store::{Store, StoreError};
 use crate::sum::Sum;
 
-const SIGN_EVERY_MS: u64 = 24 * 3_600_000;
+pub(crate) const SIGN_EVERY_MS: u64 = 24 * 3_600_000;
 /// A new image is made when the log since the newest one exceeds both: these bytes, and this many times the image.
 const LOG_BYTES_MAX: u64 = 1 << 30;
 const LOG_PER_IMAGE: u64 = 4;

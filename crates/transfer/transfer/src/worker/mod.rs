@@ -16,6 +16,7 @@
 
 mod child;
 mod jobs;
+mod left;
 mod post;
 mod sweeper;
 
@@ -29,6 +30,7 @@ use std::time::{Duration, Instant};
 use api::{ArchiveState, Backup, CutOffer, EarlierPart, LogNeed, TransferReport, WorkerOrders};
 use base::{ClusterId, NodeId, Position};
 use jobs::Jobs;
+use left::Left;
 use post::Post;
 use sweeper::Sweeper;
 
@@ -112,6 +114,7 @@ struct Desk {
     /// When a job ended. `None` once all posts have listed their stores again.
     listing_since: Option<Instant>,
     sweeper: Sweeper,
+    left: Left,
     told: TransferReport,
     told_at: Option<Instant>,
 }
@@ -127,6 +130,7 @@ impl Desk {
             posts: BTreeMap::new(),
             listing_since: None,
             sweeper: Sweeper::new(),
+            left: Left::default(),
             told: TransferReport::default(),
             told_at: None,
         }
@@ -137,7 +141,8 @@ impl Desk {
         let until_report = self
             .told_at
             .map_or(REPORT_EVERY, |at| self.report_every().saturating_sub(at.elapsed()));
-        let is_busy = self.jobs.has_processes() || self.listing_since.is_some();
+        let is_busy =
+            self.jobs.has_processes() || self.listing_since.is_some() || self.left.is_reading();
         if is_busy { until_report.min(TICK) } else { until_report }
     }
 
@@ -148,6 +153,7 @@ impl Desk {
     fn obey(&mut self, orders: WorkerOrders) {
         let WorkerOrders { cluster, archives, jobs, access } = orders;
         self.cluster = Some(cluster);
+        self.left.obey(&archives);
         let is_wanted = |node: &NodeId| archives.iter().any(|archive| archive.node == *node);
         self.posts.retain(|node, _| is_wanted(node));
         self.jobs.instances =
@@ -188,6 +194,7 @@ impl Desk {
         self.jobs.begin();
         let stores = self.posts.values().map(|post| post.store().to_owned());
         self.sweeper.look(cluster, &self.own_store, stores);
+        report.left = self.left.look(cluster, &self.own_store).to_vec();
         report.jobs = self.jobs.states();
         self.listing_since.take_if(|since| !is_outdated || since.elapsed() >= LISTING_MAX);
         if self.listing_since.is_some() {
@@ -221,5 +228,7 @@ fn news(archive: &ArchiveState) -> News<'_> {
 }
 
 fn is_same_news(one: &TransferReport, other: &TransferReport) -> bool {
-    one.jobs == other.jobs && one.archives.iter().map(news).eq(other.archives.iter().map(news))
+    one.jobs == other.jobs
+        && one.left == other.left
+        && one.archives.iter().map(news).eq(other.archives.iter().map(news))
 }

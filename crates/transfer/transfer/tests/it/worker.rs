@@ -70,6 +70,16 @@ fn a_worker_does_what_its_agent_says_until_that_is_silent() {
         let has_failed = matches!(job, Some(JobResult::Failed(why)) if why.contains("no process"));
         has_failed && reach.is_some_and(|(_, to)| to.position == end)
     });
+
+    // The node moves to another host, and its archive stays.
+    let orders = WorkerOrders { archives: Vec::new(), jobs: Vec::new(), ..orders };
+    writeln!(agent, "{}", serde_json::to_string(&orders).unwrap()).unwrap();
+    until("the archive is reported as left", || {
+        let report: TransferReport =
+            serde_json::from_str(&reports.next().unwrap().unwrap()).unwrap();
+        let ends = report.left.iter().flat_map(|left| &left.spans).map(|(_, to)| to.position);
+        report.archives.is_empty() && ends.eq([end])
+    });
     drop(agent);
     worker.join().unwrap().unwrap();
 }
