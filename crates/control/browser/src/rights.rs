@@ -195,7 +195,7 @@ mod tests {
              zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex \
              zrevrangebyscore zrevrank zscan zscore zunion \
              ft._list ft.aggregate ft.aliaslist ft.cursor ft.cursor|del ft.cursor|read ft.hybrid \
-             ft.info ft.search ft.tagvals \
+             ft.info ft.search ft.sugget ft.suglen ft.tagvals \
              json.arrindex json.arrlen json.debug json.debug|help json.debug|memory \
              json.get json.mget json.objkeys json.objlen json.resp json.strlen json.type \
              bf.card bf.debug bf.exists bf.info bf.mexists bf.scandump",
@@ -216,7 +216,8 @@ mod tests {
              xgroup|delconsumer xgroup|destroy xgroup|setid xidmprecord xnack xreadgroup xsetid \
              xtrim zadd zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore zrem \
              zremrangebylex zremrangebyrank zremrangebyscore zunionstore \
-             ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.create json.arrappend \
+             ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.create ft.sugadd ft.sugdel \
+             json.arrappend \
              json.arrinsert json.arrpop json.arrtrim json.clear json.del json.forget json.merge \
              json.mset json.numincrby json.nummultby json.numpowby json.set json.strappend \
              json.toggle bf.add bf.insert bf.loadchunk bf.madd bf.reserve",

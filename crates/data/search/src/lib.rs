@@ -27,6 +27,7 @@ mod record;
 mod reply;
 mod request;
 mod schema;
+mod suggestions;
 mod text;
 mod value;
 mod words;
@@ -43,6 +44,7 @@ pub use reader::{Progress, Reader};
 pub use reply::{Finisher, finish};
 pub use request::{Kind, Peers, Request};
 pub use schema::{Definition, Schema};
+pub use suggestions::{Addition, Completion, Dictionary, Lookup};
 pub use text::TextRules;
 
 /// The most indexes and aliases of a database. Each write compares its key with all their prefixes.

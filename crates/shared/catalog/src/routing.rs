@@ -104,6 +104,7 @@ fn by_name(name: &str) -> Option<Routing> {
             Routing::AllShards
         }
         "script|show" => Routing::AllShards,
+        "ft.sugadd" | "ft.sugdel" | "ft.sugget" | "ft.suglen" => Routing::OneSlot,
         // Each shard has all definitions, and indexes its own keys.
         _ if name.starts_with("ft.") => Routing::AllShards,
         _ if name.starts_with("hotkeys|") => Routing::AllShards,
@@ -197,7 +198,7 @@ pub const DEFINITIONS_DIFFER: ErrorReply = ErrorReply::new(
 );
 
 /// A node answers a proxy's FT.CURSOR READ with an array of this word and a command, if the next page needs all shards.
-/// The proxy runs that command in rounds, and lets the same node finish.
+/// The proxy runs that command in rounds, and sends the parts back to that node.
 pub const CONTINUE_CURSOR: &[u8] = b"\0continue";
 
 impl SearchRound {

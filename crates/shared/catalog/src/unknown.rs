@@ -7,7 +7,7 @@ use wire::resp::reply::ErrorReply;
 use crate::{Args, CommandSpec};
 
 /// The beginnings of the commands of Redis' search and sketches that are not built.
-const UNBUILT: [&str; 16] = [
+const UNBUILT: [&str; 15] = [
     "FT.ADD",
     "FT.CONFIG",
     "FT.DEL",
@@ -18,7 +18,6 @@ const UNBUILT: [&str; 16] = [
     "FT.MGET",
     "FT.PROFILE",
     "FT.SPELLCHECK",
-    "FT.SUG",
     "FT.SYN",
     "CF.",
     "CMS.",

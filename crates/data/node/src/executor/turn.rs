@@ -716,7 +716,7 @@ impl Executor {
             self.look_after_clients();
             self.wake_claimers();
             if self.keys.is_index_behind {
-                // Another hold may have caught clients that write no document.
+                // Clients that an earlier hold has parked need not wait for the index, unless they write documents.
                 let held = std::mem::take(&mut self.held);
                 self.release_held(&held);
             }

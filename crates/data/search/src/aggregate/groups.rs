@@ -35,7 +35,7 @@ struct Group {
 #[derive(Debug)]
 pub(crate) enum Grouped {
     Own(Groups),
-    /// Only the reducers of the request can read these bytes.
+    /// The groups of another shard, still encoded: decoding needs the request's reducers.
     Sent(Vec<u8>),
 }
 

@@ -4,7 +4,7 @@
 //!   text --ASCII punctuation, unless escaped--> chunks --other punctuation, scripts without spaces--> words, folded
 //! ```
 //!
-//! The parser of queries makes the first step by itself, and shares the second step. So a query and a document agree.
+//! The parser of queries finds the chunks by itself, and uses this module for the words. So a query and a document agree.
 
 mod language;
 mod unicode;

@@ -6,5 +6,6 @@ mod builds;
 mod hybrid;
 mod queries;
 mod shards;
+mod suggestions;
 mod texts;
 mod vectors;

@@ -1,8 +1,8 @@
 //! table: the commands of the group "search". The versions are those of the module in Redis.
 
 use crate::property::Property as P;
-use crate::row::{block, integer, one_of, row, string, token};
-use crate::spec::{Category as C, CommandSpec, Flag as F};
+use crate::row::{ONE, at, block, double, integer, key, one_of, row, string, token};
+use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("ft._list", 1, &[F::Readonly], &[C::Search]).docs(
@@ -158,6 +158,39 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("timeout").token("TIMEOUT").optional(),
             integer("dialect").token("DIALECT").optional(),
         ]),
+    row("ft.sugadd", -4, &[F::Write, F::Denyoom], &[C::Search])
+        .keys(&[at(1, ONE, &[K::Rw, K::Update])])
+        .docs("1.0.0", "O(log N) among N suggestions.", "Adds a suggestion to a dictionary.")
+        .arguments(&[
+            key("key", 0),
+            string("string"),
+            double("score"),
+            token("incr", "INCR").optional(),
+            string("payload").token("PAYLOAD").optional(),
+        ]),
+    row("ft.sugdel", 3, &[F::Write], &[C::Search])
+        .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
+        .docs("1.0.0", "O(log N) among N suggestions.", "Removes a suggestion from a dictionary.")
+        .arguments(&[key("key", 0), string("string")]),
+    row("ft.sugget", -3, &[F::Readonly], &[C::Search])
+        .keys(&[at(1, ONE, &[K::Ro, K::Access])])
+        .docs(
+            "1.0.0",
+            "O(N) where N is the number of suggestions that match.",
+            "Returns the best suggestions that begin with a prefix.",
+        )
+        .arguments(&[
+            key("key", 0),
+            string("prefix"),
+            token("fuzzy", "FUZZY").optional(),
+            token("withscores", "WITHSCORES").optional(),
+            token("withpayloads", "WITHPAYLOADS").optional(),
+            integer("max").token("MAX").optional(),
+        ]),
+    row("ft.suglen", 2, &[F::Readonly], &[C::Search])
+        .keys(&[at(1, ONE, &[K::Ro])])
+        .docs("1.0.0", "O(1)", "Returns the number of suggestions in a dictionary.")
+        .arguments(&[key("key", 0)]),
     row("ft.tagvals", -3, &[F::Readonly], &[C::Search])
         .properties(&[P::Searches])
         .docs(

@@ -2,6 +2,7 @@
 
 mod define;
 mod query;
+mod suggest;
 
 use std::time::Duration;
 
@@ -32,6 +33,10 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("ft.hybrid", Handler::Node(|cx, args| query::run(cx, args, Kind::Hybrid))),
     ("ft.info", Handler::Node(|cx, args| query::run(cx, args, Kind::Info))),
     ("ft.search", Handler::Node(|cx, args| query::run(cx, args, Kind::Search))),
+    ("ft.sugadd", Handler::Data(suggest::add)),
+    ("ft.sugdel", Handler::Data(suggest::delete)),
+    ("ft.sugget", Handler::Data(suggest::get)),
+    ("ft.suglen", Handler::Data(suggest::count)),
     ("ft.tagvals", Handler::Node(|cx, args| query::run(cx, args, Kind::TagValues))),
 ];
 

@@ -184,6 +184,8 @@ const ROWS: &[(&str, &str, &str)] = &[
     ("ft.aliasadd", "FT.CREATE i SCHEMA f TAG", "FT.ALIASADD a i"),
     ("ft.aliasupdate", "FT.CREATE i SCHEMA f TAG", "FT.ALIASUPDATE a i"),
     ("ft.aliasdel", "FT.CREATE i SCHEMA f TAG; FT.ALIASADD a i", "FT.ALIASDEL a"),
+    ("ft.sugadd", "FT.SUGADD s lamp 1 PAYLOAD p", "FT.SUGADD s lamp 2 INCR"),
+    ("ft.sugdel", "FT.SUGADD s lamp 1; FT.SUGADD s desk 1", "FT.SUGDEL s lamp"),
     ("ft.dropindex", "FT.CREATE i SCHEMA f TAG; FT.ALIASADD a i; HSET h f v", "FT.DROPINDEX i DD"),
     // scripts and transactions: not marked as writes, for that is up to what they say
     ("eval", "SADD s a b c d e f", "EVAL {chance} 1 s"),
