@@ -187,9 +187,8 @@ class Installs:
         before, tls = kubectl(secrets), self.create_certificate()
         self.connect("pollux").set("kept", 1)
         kubectl(f"apply -f {CHART}/crds")
-        for edition in ["cluster", "standard"]:
-            helm(f"upgrade pollux {CHART} --reuse-values --set tlsSecret=certificate,instance.spec.edition={edition}")
-            rolled_out("pollux")
-            wait("statefulset/pollux", "jsonpath={.status.readyReplicas}=3")
+        helm(f"upgrade pollux {CHART} --reuse-values --set tlsSecret=certificate")
+        rolled_out("pollux")
+        wait("statefulset/pollux", "jsonpath={.status.readyReplicas}=3")
         assert kubectl(secrets) == before and self.connect("pollux", "tls", **tls).get("kept") == b"1"
         assert get("netpol pollux")["metadata"]["annotations"]["pollux.dev/admit-exposed"] == "false"

@@ -8,8 +8,8 @@ use std::time::Duration;
 use api::client::Client;
 use api::progress::{self, Progress};
 use api::{
-    ChangeBackupPolicy, ChangeInstance, CreateInstance, Edition, ErrorCode, HOST_BIND,
-    InstanceSettings, InstanceStatus, ScaleRequest, StateWord, Status,
+    ChangeBackupPolicy, ChangeInstance, CreateInstance, ErrorCode, HOST_BIND, InstanceSettings,
+    InstanceStatus, ScaleRequest, StateWord, Status,
 };
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
@@ -188,7 +188,7 @@ impl Pass<'_> {
         let present = tls::present_port(instance);
         let is_managed = self.state.parameters.iter().any(|name| name == "tls-port");
         let tls_port = match self.resource.spec.tls {
-            Some(is_wanted) => tls::next_port(instance, is_wanted),
+            Some(is_wanted) => instance.port().and_then(tls::port_beside).filter(|_| is_wanted),
             None => present.filter(|_| is_managed),
         };
         if tls_port.is_some() && present.is_none() {
@@ -305,11 +305,7 @@ fn progress(spec: &InstanceSpec, instance: &InstanceStatus) -> Result<Progress<S
         )));
     }
     if spec.tls.is_some_and(|it| it != instance.tls_port.is_some()) {
-        let remedy = "only the cluster edition can switch TLS on or off: set `edition: cluster`, and change back when the instance is ready";
-        return match edition {
-            Edition::Cluster => waiting("the TLS port is changing"),
-            Edition::Single | Edition::Standard => Err(Error::Invalid(remedy.to_owned())),
-        };
+        return waiting("the TLS port is changing");
     }
     if let Some(problem) = instance.shards.iter().find_map(|shard| shard.problem.as_ref()) {
         return waiting(problem);

@@ -1,6 +1,6 @@
 //! TLS for the clients of an instance, with the certificate that the chart mounts.
 
-use api::{Edition, InstanceStatus};
+use api::InstanceStatus;
 
 use crate::context::{Context, Error};
 
@@ -19,14 +19,6 @@ pub(crate) fn present_port(instance: &InstanceStatus) -> Option<u16> {
     instance.tls_port.filter(|port| instance.port().and_then(port_beside) == Some(*port))
 }
 
-/// The TLS port to set now. Only proxies open and close that port while they run.
-pub(crate) fn next_port(instance: &InstanceStatus, is_wanted: bool) -> Option<u16> {
-    match instance.edition {
-        Edition::Cluster => instance.port().and_then(port_beside).filter(|_| is_wanted),
-        Edition::Single | Edition::Standard => present_port(instance),
-    }
-}
-
 /// The parameters of the resource win over these parameters.
 pub(crate) fn parameters(port: u16) -> [(String, String); 5] {
     [
@@ -40,7 +32,7 @@ pub(crate) fn parameters(port: u16) -> [(String, String); 5] {
     .map(|(name, value)| (name.to_owned(), value))
 }
 
-/// A master that cannot read the certificate would serve no client at all.
+/// A master that cannot read the certificate would serve no client with TLS.
 pub(crate) async fn check_certificate(context: &Context) -> Result<(), Error> {
     for pod in context.pods(&context.hosts().await?).await? {
         let containers = pod.spec.into_iter().flat_map(|spec| spec.containers);

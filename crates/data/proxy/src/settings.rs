@@ -221,7 +221,7 @@ fn tls(values: &Values, listen: SocketAddr, problems: &mut Vec<String>) -> (Opti
     if port == 0 {
         return (None, false);
     }
-    let is_only_port = values.text("port") == "0";
+    let is_only_port = values.text("port") == "0" || values.is_on("tls-required");
     if port == listen.port() && !is_only_port {
         let text =
             "'tls-port' is the port of the endpoint, which is without TLS unless 'port' is 0";
@@ -291,6 +291,8 @@ mod tests {
         // There is no certificate.
         assert_eq!(ports(&[("tls-port", "6380")]), (Some((6380, true)), false, 0));
         assert_eq!(ports(&[("tls-port", "6379")]), (None, false, 1));
+        let required = [("tls-port", "6380"), ("tls-required", "yes")];
+        assert_eq!(ports(&required), (Some((6380, true)), true, 0));
         let alone = [("tls-port", "6379"), ("port", "0")];
         assert_eq!(ports(&alone), (Some((6379, true)), true, 0));
     }

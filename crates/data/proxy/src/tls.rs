@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   port 6379, tls-port 6380          both
-//!   port 0,    tls-port 6379 or 6380  TLS alone
+//!   port 0,    tls-port 6379 or 6380  TLS alone; `tls-required yes` counts as `port 0`
 //! ```
 //!
 //! Invariant: connections with and without TLS never share a port. Proxies share theirs with each other, so the system would give a

@@ -140,6 +140,8 @@ capabilities! {
     /// New indexes have the text rules of Unicode, and may have a language and a filter. Shards group the rows of an aggregation,
     /// and cursors hold positions.
     UnicodeSearch = "unicode-search", [Agent, Node, Proxy];
+    /// The parameter `tls-required`, and masters without proxies that open and close their TLS port while they run.
+    LiveTls = "live-tls", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

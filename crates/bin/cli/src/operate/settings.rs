@@ -50,12 +50,12 @@ pub(crate) async fn warn_if_closed(client: &Client, name: &str, endpoint: &str) 
              or, where no stranger can reach the port: pollux instance set {name} protected-mode=no"
         ));
     }
-    if addresses::is_tls_only(&settings.params)
+    if addresses::needs_proxies_for_tls(&settings.params)
         && client.instance(name).await.is_ok_and(|status| status.edition != Edition::Cluster)
     {
         say(format_args!(
             "warning: port=0 has no effect without proxies, so {endpoint} still takes clients without TLS. \
-             For TLS alone: pollux instance set {name} --edition cluster"
+             For TLS alone: pollux instance set {name} tls-required=yes"
         ));
     }
     access::tell_warnings(&access);

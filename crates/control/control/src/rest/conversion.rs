@@ -55,9 +55,14 @@ pub(super) async fn plan(
         return Ok(None);
     }
     let has_proxies = instance.edition == Edition::Cluster;
-    if has_proxies && edition != Edition::Cluster && addresses::is_tls_only(&instance.params) {
-        let text = format!("{name} serves clients with TLS alone, which needs proxies");
-        let hint = format!("`pollux instance set {name} --unset port` lets it serve others, too");
+    if has_proxies
+        && edition != Edition::Cluster
+        && addresses::needs_proxies_for_tls(&instance.params)
+    {
+        let text = format!("{name} has port=0, which refuses clients without TLS only at proxies");
+        let hint = format!(
+            "`pollux instance set {name} tls-required=yes` refuses them in each edition; `--unset port` admits them"
+        );
         return Err(ApiError::new(ErrorCode::Conflict, text).hint(hint));
     }
     if edition == Edition::Cluster {

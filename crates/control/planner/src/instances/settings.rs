@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Capabilities, ChangeUser, Edition, InstanceSettings};
+use api::{Capabilities, Capability, ChangeUser, Edition, InstanceSettings};
 use protocol::parameters::{
     PARAMETERS, capability_of, check_change, check_value, find, is_public, is_secret, known_name,
     similar_name,
 };
 
+use crate::placement::addresses::{TLS_PORT, TLS_REQUIRED, is_tls_required, tls_port};
 use crate::state::{Command, Instance, State};
 
 /// Longest name or value, bytes.
@@ -50,7 +51,18 @@ pub fn first_params(params: &BTreeMap<String, String>) -> Result<BTreeMap<String
             return Err(format!("{known} is given twice"));
         }
     }
+    check_tls(&kept)?;
     Ok(kept)
+}
+
+/// Without a TLS port, `tls-required` would promise a protection that the instance lacks.
+fn check_tls(params: &BTreeMap<String, String>) -> Result<(), String> {
+    if is_tls_required(params) && tls_port(params).is_none() {
+        return Err(format!(
+            "{TLS_REQUIRED}=yes needs a {TLS_PORT}. Change both parameters together"
+        ));
+    }
+    Ok(())
 }
 
 /// The command that makes the instance what is wanted; `None`: it is so already.
@@ -58,13 +70,14 @@ pub fn change(instance: &Instance, wanted: &Wanted<'_>) -> Result<Option<Command
     let mut plan = Plan {
         name: &instance.name,
         has_proxies: instance.edition == Edition::Cluster,
+        lacking: wanted.lacking,
         params: instance.params.clone(),
         users: instance.settings.users.clone(),
         what: Vec::new(),
         is_renewal: false,
     };
     for name in &wanted.unset {
-        plan.unset(name, wanted.lacking)?;
+        plan.unset(name)?;
     }
     for (name, value) in &wanted.set {
         if wanted.unset.contains(name) {
@@ -76,6 +89,15 @@ pub fn change(instance: &Instance, wanted: &Wanted<'_>) -> Result<Option<Command
         plan.user(user)?;
     }
     let params = difference(&instance.params, &plan.params);
+    if params.contains_key(TLS_PORT) || params.contains_key(TLS_REQUIRED) {
+        check_tls(&plan.params)?;
+        if !plan.has_proxies && tls_port(&plan.params).is_some_and(|it| Some(it) == instance.port())
+        {
+            return Err(format!(
+                "{TLS_PORT}: this is the port of the endpoint. Choose another port"
+            ));
+        }
+    }
     let users = difference(&instance.settings.users, &plan.users);
     let bytes = |users: &BTreeMap<String, String>| -> usize {
         users.iter().map(|(name, rules)| name.len() + rules.len()).sum()
@@ -125,6 +147,7 @@ struct Plan<'a> {
     /// That of the instance.
     name: &'a str,
     has_proxies: bool,
+    lacking: Capabilities,
     params: BTreeMap<String, String>,
     users: BTreeMap<String, String>,
     what: Vec<String>,
@@ -165,7 +188,7 @@ impl Plan<'_> {
         Ok(())
     }
 
-    fn unset(&mut self, name: &str, lacking: Capabilities) -> Result<(), String> {
+    fn unset(&mut self, name: &str) -> Result<(), String> {
         let known = match known_name(name) {
             Some(known) => {
                 self.check_change(known, None).map_err(|why| format!("{known}: {why}"))?;
@@ -177,7 +200,7 @@ impl Plan<'_> {
         };
         // Without the parameter, the instance would have the value of older releases.
         if let Some(row) = find(known.as_bytes()).filter(|row| row.former.is_some())
-            && capability_of(known, row.instance_default()).is_none_or(|it| !lacking.has(it))
+            && capability_of(known, row.instance_default()).is_none_or(|it| !self.lacking.has(it))
         {
             return self.set(known, row.instance_default());
         }
@@ -196,10 +219,12 @@ impl Plan<'_> {
     fn check_change(&self, known: &str, value: Option<&str>) -> Result<(), String> {
         match (known, value) {
             ("port", None) => Ok(()),
-            // Proxies open and close their ports at any time.
             ("tls-port", _) | ("port", Some("0")) if self.has_proxies => Ok(()),
+            ("tls-port", _) if self.lacking.has(Capability::LiveTls) => {
+                Err("a process runs an older version, whose masters cannot change this port. Upgrade all hosts first".to_owned())
+            }
             ("port", Some("0")) => Err(format!(
-                "only proxies can serve clients with TLS alone. Use: pollux instance set {} --edition cluster",
+                "to refuse clients without TLS, use: pollux instance set {} {TLS_REQUIRED}=yes",
                 self.name
             )),
             _ => check_change(known),

@@ -131,7 +131,7 @@ fn safeguards(
     }
     if (server.tls.is_some() || dropped.contains_key("tls-port")) && !is_kept("tls-port", "") {
         warnings.push(format!(
-            "clients of the source use TLS, and {name} has no TLS port. A new instance gets one with --set tls-port=N"
+            "clients of the source use TLS, and {name} has no TLS port. `pollux help secure` says how to add TLS"
         ));
     }
     if !survey.disabled_commands.is_empty() {

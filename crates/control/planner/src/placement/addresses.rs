@@ -11,6 +11,8 @@ use crate::state::{Rejected, State};
 
 /// The parameter that names an instance's TLS port, at the address of its endpoint.
 pub(crate) const TLS_PORT: &str = "tls-port";
+/// The parameter that refuses clients without TLS, in each edition.
+pub(crate) const TLS_REQUIRED: &str = "tls-required";
 
 /// The TLS port in the parameters of an instance.
 pub fn tls_port(params: &BTreeMap<String, String>) -> Option<u16> {
@@ -26,10 +28,15 @@ pub(crate) fn port(value: &str) -> Option<u16> {
     value.parse().ok().filter(|port| *port != 0)
 }
 
-/// Whether clients must use TLS: `port 0` together with a `tls-port`. Only proxies enforce this. A master without proxies also
-/// serves its endpoint without TLS, because `pollux health`, drills and clients of the Sentinel ports need that.
-pub fn is_tls_only(params: &BTreeMap<String, String>) -> bool {
-    params.get("port").is_some_and(|port| port == "0") && tls_port(params).is_some()
+pub fn is_tls_required(params: &BTreeMap<String, String>) -> bool {
+    params.get(TLS_REQUIRED).is_some_and(|value| value.eq_ignore_ascii_case("yes"))
+}
+
+/// Whether only `port 0` asks for TLS. Proxies enforce that. A master without proxies does not, as in 0.1.0.
+pub fn needs_proxies_for_tls(params: &BTreeMap<String, String>) -> bool {
+    params.get("port").is_some_and(|port| port == "0")
+        && tls_port(params).is_some()
+        && !is_tls_required(params)
 }
 
 /// Why the instance `name` cannot have this endpoint and TLS port: two instances would share a port on a host, and one would use

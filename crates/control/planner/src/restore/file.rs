@@ -35,6 +35,7 @@ pub fn commands(desired: &State, old: &Instance, load: FileLoad) -> Option<Vec<C
     } = desired.description_of(old)?;
     // The old instance still listens at that port.
     params.remove("tls-port");
+    params.remove("tls-required");
     if force {
         params.remove("maxmemory");
     }

@@ -134,6 +134,7 @@ pub fn restoration(desired: &State, joined: &Joined, wish: Wish<'_>) -> Restorat
     let mut params = described.params.clone();
     // It would be another one's as long as both are there.
     params.remove("tls-port");
+    params.remove("tls-required");
     let is_cluster = edition == Edition::Cluster;
     let mut specs = desired.all_specs().into_iter();
     let spec = specs.find(|spec| Some(&spec.name) == described.spec.as_ref());

@@ -76,17 +76,18 @@ fn the_table() {
 }
 
 #[test]
-fn ports_change_where_there_are_proxies() {
-    let at_start = Err(
-        "tls-port: only an instance of the cluster edition can change its TLS port. Create the instance with `--set tls-port=N`, or see `pollux help secure`",
-    );
+fn the_tls_port_changes_in_each_edition() {
     let other_port =
         Err("port: the port of an instance is changed with `pollux instance set NAME --port N`");
-    let alone = Err(
-        "port: only proxies can serve clients with TLS alone. Use: pollux instance set cache --edition cluster",
-    );
+    let alone =
+        Err("port: to refuse clients without TLS, use: pollux instance set cache tls-required=yes");
+    let no_port = Err("tls-required=yes needs a tls-port. Change both parameters together");
+    let required = Ok("1: tls-port=6401, tls-required=yes");
     for (changes, without, with) in [
-        (&["tls-port=6401"][..], at_start, Ok("1: tls-port=6401")),
+        (&["tls-port=6401"][..], Ok("1: tls-port=6401"), Ok("1: tls-port=6401")),
+        (&["tls-port=6401 tls-required=yes"], required, required),
+        (&["tls-required=yes"], no_port, no_port),
+        (&["tls-port=6401 tls-required=yes", "-tls-port"], no_port, no_port),
         (&["port=0"], alone, Ok("1: port=0")),
         (&["port=0 tls-port=6401", "-port"], alone, Ok("2: tls-port=6401")),
         (&["port=7"], other_port, other_port),
@@ -98,6 +99,14 @@ fn ports_change_where_there_are_proxies() {
             assert_eq!(got.as_deref().map_err(String::as_str), want, "{edition} {changes:?}");
         }
     }
+}
+
+#[test]
+fn a_master_of_an_older_version_keeps_its_tls_port() {
+    let mut older = wanted("tls-port=6401");
+    older.lacking = api::Capability::LiveTls.into();
+    let refusal = change(&world().instances["cache"], &older).expect_err("no master would follow");
+    assert!(refusal.contains("Upgrade all hosts"), "{refusal}");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use std::thread;
 
 use base::access::AccessRules;
 use crossbeam_channel::{Receiver, bounded};
-use net::{Address, Admission};
+use net::{Address, Admission, Token};
 use tracing::{info, warn};
 use wire::resp::reply::{ErrorReply, refusal_line};
 
@@ -28,7 +28,7 @@ use crate::context::environment::Environment;
 const AT_ONCE_BYTES: usize = 32 << 10;
 
 pub(crate) const TLS_ONLY: ErrorReply = ErrorReply::new(
-    "DENIED This instance takes only TLS connections (port 0). Connect to the tls-port of its endpoint",
+    "DENIED This instance takes only TLS connections. Connect to the tls-port of its endpoint",
 );
 
 /// The rules that hold, and those that are being made ready.
@@ -77,6 +77,10 @@ pub(crate) fn is_client(session: &Session) -> bool {
 }
 
 impl Frontend {
+    pub(crate) fn is_plain_tcp(&self, token: Token, peer: &Address) -> bool {
+        !self.net.is_encrypted(token) && !matches!(peer, Address::Unix(_))
+    }
+
     /// The node belongs to an instance: the default rules hold until it is told others.
     pub(crate) fn guard(&mut self) {
         self.adopt_access(Admission::new(&AccessRules::default(), refusal_line));

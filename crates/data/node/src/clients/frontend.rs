@@ -139,13 +139,13 @@ impl Frontend {
         self.clients.count_as(token, Counted::Peer);
     }
 
-    /// Accepts a client, or refuses the client with an error. `is_tls_only`: the instance takes no plain connections.
+    /// Accepts a client, or refuses the client with an error. `lacks_tls`: the client needs TLS, and has none.
     pub(crate) fn welcome_client(
         &mut self,
         env: &mut Environment,
         token: Token,
         peer: Address,
-        is_tls_only: bool,
+        lacks_tls: bool,
     ) {
         let refusal = if self.clients.count() >= env.limits.maxclients {
             env.counters.rejected_connections += 1;
@@ -157,7 +157,7 @@ impl Frontend {
         {
             env.counters.denied_connections += 1;
             Some(ErrorReply::PROTECTED)
-        } else if is_tls_only {
+        } else if lacks_tls {
             env.counters.denied_connections += 1;
             Some(crate::clients::access::TLS_ONLY)
         } else {

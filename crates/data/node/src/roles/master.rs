@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use base::{Endpoint, Epoch, InSyncSet, NodeId, Tick};
 use binlog::Log;
 use mastership::Guard;
-use net::{Driver, ListenerId, TcpOptions, TlsAcceptor, Wake};
+use net::{Driver, ListenerId, TcpOptions, TlsAcceptor, TlsError, Wake};
 use replication::handshake::Answer;
 use replication::progress::{SyncRestart, SyncStage};
 use replication::replicas::{Hold, ReplicaConnection, ReplicaReport, Replicas, SharedPromises};
@@ -50,6 +50,8 @@ pub(super) struct Bound {
     listener: ListenerId,
     /// At the same address, `tls-port`.
     encrypted: Option<ListenerId>,
+    /// The value of `tls-port` that `encrypted` follows. `None`: the certificate could not be read.
+    tls_port: Option<u16>,
 }
 
 impl Bound {
@@ -60,21 +62,61 @@ impl Bound {
         former: Option<Bound>,
     ) -> Result<Bound, String> {
         let Endpoint { address, is_vip } = endpoint;
-        let options = listeners::options(around.env.config.settings());
-        let options = TcpOptions { without_address: is_vip, ..options };
+        let options = Bound::options(around, is_vip);
         let listener = listen(&mut around.front.net, address, &options, None)
             .map_err(|error| format!("cannot bind the endpoint {address}: {error}"))?;
-        let encrypted = former.and_then(|former| former.encrypted);
-        match listen_tls(around, address, &options, encrypted) {
-            Ok(encrypted) => {
-                tracing::info!(%address, "endpoint open");
-                Ok(Bound { endpoint, listener, encrypted })
-            }
-            Err(problem) => {
+        let mut bound = Bound { endpoint, listener, encrypted: None, tls_port: None };
+        // A wrong path must not stop plain clients at the next failover. `follow_tls` reports that error, and tries again.
+        if let Ok(acceptor) = acceptor(around) {
+            let open = former.and_then(|former| former.encrypted);
+            if let Err(problem) = bound.listen_tls(around, acceptor, open) {
                 around.front.net.unlisten(listener);
-                Err(format!("cannot take TLS connections at the endpoint {address}: {problem}"))
+                return Err(problem);
             }
         }
+        tracing::info!(%address, "endpoint open");
+        Ok(bound)
+    }
+
+    fn options(around: &Surroundings<'_>, is_vip: bool) -> TcpOptions {
+        TcpOptions { without_address: is_vip, ..listeners::options(around.env.config.settings()) }
+    }
+
+    /// Listens at `tls-port` if there is an acceptor. Goes on with `open` if that listener has the same address.
+    fn listen_tls(
+        &mut self,
+        around: &mut Surroundings<'_>,
+        acceptor: Option<TlsAcceptor>,
+        open: Option<ListenerId>,
+    ) -> Result<(), String> {
+        let port = around.env.config.settings().tls_port;
+        let address = SocketAddr::new(self.endpoint.address.ip(), port);
+        let options = Bound::options(around, self.endpoint.is_vip);
+        let net = &mut around.front.net;
+        self.encrypted = match acceptor {
+            None => None,
+            Some(_) if open.is_some_and(|open| net.local_address(open) == Some(address)) => open,
+            acceptor => {
+                Some(listen(net, address, &options, acceptor).map_err(|error| {
+                    format!("cannot take TLS connections at {address}: {error}")
+                })?)
+            }
+        };
+        self.tls_port = Some(port);
+        Ok(())
+    }
+
+    /// Opens, moves or closes the TLS port. Connections stay, and so does the former port after an error.
+    fn follow_tls(&mut self, around: &mut Surroundings<'_>) -> Result<(), String> {
+        let former = self.encrypted;
+        let acceptor =
+            acceptor(around).map_err(|error| format!("cannot take TLS connections: {error}"))?;
+        self.listen_tls(around, acceptor, former)?;
+        if let Some(former) = former.filter(|_| former != self.encrypted) {
+            around.front.net.unlisten(former);
+        }
+        tracing::info!(port = self.tls_port, "the TLS port has changed");
+        Ok(())
     }
 
     /// Whether one of the two is for all addresses of the host: the system refuses the other beside it.
@@ -322,8 +364,9 @@ impl Mastership {
     }
 
     /// Whether clients are served where they should be.
-    fn is_in_place(&self) -> bool {
+    fn is_in_place(&self, settings: &Settings) -> bool {
         self.served_at() == self.endpoint.map(|endpoint| endpoint.address)
+            && self.bound.is_none_or(|bound| bound.tls_port == Some(settings.tls_port))
     }
 
     /// Opens the endpoint, and closes the former one only then. Says why it cannot be opened, when it was tried.
@@ -338,6 +381,11 @@ impl Mastership {
             return None;
         }
         self.bind_tried = Some(now);
+        if let Some(bound) =
+            self.bound.as_mut().filter(|it| it.endpoint.address == endpoint.address)
+        {
+            return bound.follow_tls(around).err();
+        }
         let closed = self.bound.take_if(|former| former.excludes(endpoint));
         if let Some(former) = closed {
             former.close(&mut around.front.net);
@@ -399,27 +447,9 @@ fn listen(
     }
 }
 
-/// Listens for TLS beside the endpoint, if there is a `tls-port`; goes on with `open` if that is the same address. Where there are
-/// proxies, that port is theirs: nodes of one host share its address.
-fn listen_tls(
-    around: &mut Surroundings<'_>,
-    endpoint: SocketAddr,
-    options: &TcpOptions,
-    open: Option<ListenerId>,
-) -> Result<Option<ListenerId>, String> {
-    if around.sharding.is_some() {
-        return Ok(None);
-    }
-    let settings = around.env.config.settings();
-    let Some(acceptor) = boot::acceptor(settings).map_err(|error| error.to_string())? else {
-        return Ok(None);
-    };
-    let address = SocketAddr::new(endpoint.ip(), settings.tls_port);
-    if open.is_some_and(|open| around.front.net.local_address(open) == Some(address)) {
-        return Ok(open);
-    }
-    let listener = listen(&mut around.front.net, address, options, Some(acceptor));
-    listener.map(Some).map_err(|error| format!("{address}: {error}"))
+/// `None`: the master has no TLS port. If there are proxies, that port is theirs: the nodes of one host share its address.
+fn acceptor(around: &Surroundings<'_>) -> Result<Option<TlsAcceptor>, TlsError> {
+    if around.sharding.is_some() { Ok(None) } else { boot::acceptor(around.env.config.settings()) }
 }
 
 impl Replication {
@@ -514,8 +544,9 @@ impl Replication {
         if !may_serve {
             return;
         }
-        let problem = if mastership.is_in_place() { None } else { mastership.bind(around, now) };
-        if mastership.is_in_place() {
+        let is_in_place = mastership.is_in_place(around.env.config.settings());
+        let problem = if is_in_place { None } else { mastership.bind(around, now) };
+        if is_in_place || mastership.is_in_place(around.env.config.settings()) {
             self.error = None;
         } else if let Some(problem) = problem
             && self.error.as_ref() != Some(&problem)

@@ -20,6 +20,7 @@ mod routes;
 mod state_watch;
 pub(crate) mod transactions;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base::RedisVersion;
@@ -169,8 +170,8 @@ impl Node {
             let count_max = if is_link { LINKS_COUNT_MAX } else { PEERS_COUNT_MAX };
             self.front.welcome_peer(token, peer, count_max, self.env.now);
         } else {
-            let is_tls_only = self.is_tls_only();
-            self.front.welcome_client(&mut self.env, token, peer, is_tls_only);
+            let lacks_tls = self.is_tls_only() && self.front.is_plain_tcp(token, &peer);
+            self.front.welcome_client(&mut self.env, token, peer, lacks_tls);
         }
     }
 
@@ -272,13 +273,21 @@ impl Node {
         let settings = self.env.config.settings();
         let has_no_plain_port =
             self.instance.as_ref().map_or(settings.port == 0, |it| it.has_no_plain_port);
-        self.sharding.is_some() && has_no_plain_port && settings.tls_port != 0
+        // Without proxies, `port 0` has no effect: 0.1.0 took it, and served plain clients.
+        settings.tls_port != 0
+            && (settings.is_tls_required || self.sharding.is_some() && has_no_plain_port)
     }
 
-    /// Closes the clients at the node's own port, if clients must use TLS.
+    /// Closes the clients without TLS, if clients must use TLS.
     pub(crate) fn close_plain_clients(&mut self) {
         if self.is_tls_only() {
-            self.front.close_where(is_client);
+            let front = &self.front;
+            let plain = front
+                .clients
+                .iter()
+                .filter(|it| is_client(it) && front.is_plain_tcp(it.token, &it.peer));
+            let plain = BTreeSet::from_iter(plain.map(|session| session.token));
+            self.front.close_where(|session| plain.contains(&session.token));
         }
     }
 

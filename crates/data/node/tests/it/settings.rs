@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use api::{ChangeUser, NodeState};
 use testkit::certificates::Authority;
 use testkit::client::Client;
+use testkit::wait::until;
 use wire::resp::response::Response;
 
 use crate::shard::{Agent, Node, call, free_endpoint, one_node, text, two_nodes};
@@ -146,24 +147,47 @@ fn who_removes_its_own_user_hears_so_before_it_is_closed() {
     assert!(client.receive().is_err());
 }
 
-/// Proxies had that port, and the instance does without them now.
 #[test]
-fn a_master_takes_tls_connections_at_the_port_that_the_instance_has_by_now() {
+fn a_master_follows_the_tls_port_of_its_instance() {
     let dir = tempfile::tempdir().unwrap();
     let identity = Authority::new("one").issue(dir.path(), "node");
     let node = Node::start(dir.path(), 1);
-    let (mut agent, encrypted) = (node.agent(), free_endpoint());
-    let params = [
-        ("tls-port", encrypted.port().to_string()),
-        ("tls-cert-file", identity.certificate_file.display().to_string()),
-        ("tls-key-file", identity.key_file.display().to_string()),
-        ("tls-auth-clients", "no".to_owned()),
-    ];
-    let params = params.map(|(name, value)| format!(r#""{name}":"{value}""#)).join(",");
-    tell(&mut agent, &params, "");
-    assert!(TcpStream::connect(encrypted).is_err(), "it has no role yet");
-    agent.make_master(1, free_endpoint(), LONG_MS);
-    assert!(TcpStream::connect(encrypted).is_ok());
+    let (mut agent, [endpoint, first, second]) = (node.agent(), [(); 3].map(|()| free_endpoint()));
+    let set = |agent: &mut Agent, port: u16, required: &str| {
+        let params = [
+            ("tls-port", port.to_string()),
+            ("tls-required", required.to_owned()),
+            ("tls-cert-file", identity.certificate_file.display().to_string()),
+            ("tls-key-file", identity.key_file.display().to_string()),
+            ("tls-auth-clients", "no".to_owned()),
+        ];
+        tell(agent, &params.map(|(name, value)| format!(r#""{name}":"{value}""#)).join(","), "");
+    };
+    let open_ports = || [first, second].map(|address| TcpStream::connect(address).is_ok());
+    set(&mut agent, first.port(), "no");
+    assert_eq!(open_ports(), [false, false], "the node has no role yet");
+
+    // A master without its certificate serves plain clients, and opens the port when the file is back.
+    let away = dir.path().join("away");
+    std::fs::rename(&identity.certificate_file, &away).unwrap();
+    let mut plain = agent.make_master(1, endpoint, LONG_MS);
+    agent.until(|state| state.error.as_ref().is_some_and(|error| error.contains("TLS")));
+    assert_eq!(text(&call(&mut plain, "PING")), "PONG");
+    std::fs::rename(&away, &identity.certificate_file).unwrap();
+    agent.until(|state| state.error.is_none());
+    assert_eq!(open_ports(), [true, false]);
+
+    set(&mut agent, second.port(), "no");
+    until("the port has moved", || open_ports() == [false, true]);
+    assert_eq!(text(&call(&mut plain, "PING")), "PONG");
+
+    set(&mut agent, second.port(), "yes");
+    assert!(plain.receive().is_err(), "the plain client is closed");
+    let refusal = Client::connect(&endpoint.to_string()).unwrap().receive().unwrap().0;
+    assert!(text(&refusal).contains("only TLS"), "{refusal:?}");
+
+    set(&mut agent, 0, "no");
+    until("the port is closed", || open_ports() == [false, false]);
 }
 
 /// The node address refuses clients, and the port of the parameters is nobody's.

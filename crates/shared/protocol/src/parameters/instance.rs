@@ -9,10 +9,6 @@ const ELSEWHERE: &[(&str, &str)] = &[
     ("dir", "the data of an instance is where its agents keep it"),
     ("port", "the port of an instance is changed with `pollux instance set NAME --port N`"),
     ("replicaof", "`pollux instance failover NAME` moves the master"),
-    (
-        "tls-port",
-        "only an instance of the cluster edition can change its TLS port. Create the instance with `--set tls-port=N`, or see `pollux help secure`",
-    ),
 ];
 
 /// Checks a value for an instance, and returns the text to store. `current`: the stored value, if the parameter is set.

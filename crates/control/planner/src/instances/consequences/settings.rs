@@ -19,6 +19,7 @@ pub const PARAMETERS: &[&str] = &[
     "maxclients",
     "notify-keyspace-events",
     "tls-port",
+    "tls-required",
 ];
 
 /// A parameter, the value that switches a feature off, the commands that use the feature, and what they lose.
@@ -87,6 +88,11 @@ impl Change<'_> {
         if becomes("tls-port", "0") && workload.clients > 0 {
             found.push(format!(
                 "clients that use TLS can no longer connect: the instance has {clients}"
+            ));
+        }
+        if becomes("tls-required", "yes") && workload.clients > 0 {
+            found.push(format!(
+                "clients without TLS will be disconnected and refused: the instance has {clients}"
             ));
         }
         let [former, limit] = [before, after].map(|it| it.values.number::<u64>("maxclients"));

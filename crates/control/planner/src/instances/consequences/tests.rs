@@ -85,6 +85,7 @@ fn the_table() {
         ("notify-keyspace-events=KEA", "", "psubscribe", "no keyspace events"),
         ("", "redis-version=6.0", "getdel", "clients use GETDEL, which Redis 6.0 lacks"),
         ("tls-port=7000", "", "clients", "TLS"),
+        ("tls-port=7000", "tls-port=7000 tls-required=yes", "clients", "without TLS"),
         ("", "maxclients=40", "clients", "new clients will be refused"),
         ("", "maxclients=41", "clients", ""),
     ];

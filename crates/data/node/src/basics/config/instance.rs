@@ -8,13 +8,12 @@ use super::Config;
 
 impl Config {
     /// This configuration with the parameters of its instance: those that are not named have their defaults, and those that can
-    /// be set only at the start stay. What cannot be obeyed is left out and told. `tls-port` changes only while proxies listen there:
-    /// the next master without proxies opens it together with the endpoint.
+    /// be set only at the start stay. What cannot be obeyed is left out and told.
     pub(crate) fn with_instance(&self, params: &BTreeMap<String, String>) -> (Config, Vec<String>) {
         let (mut next, problems) = Values::with(params);
         for ((row, next), held) in PARAMETERS.iter().zip(next.iter_mut()).zip(self.values.iter()) {
             let is_live = matches!(row.change, Change::Always | Change::Protected);
-            if !is_live || elsewhere(row.name).is_some() && row.name != "tls-port" {
+            if !is_live || elsewhere(row.name).is_some() {
                 next.clone_from(held);
             }
         }

@@ -90,6 +90,8 @@ pub struct Settings {
     pub goes_to_background: bool,
     /// For encrypted connections; 0: none are taken.
     pub tls_port: u16,
+    /// `tls-required`
+    pub is_tls_required: bool,
     pub tls: TlsOptions,
     pub tls_links: TlsLinks,
     /// `tls-auth-clients-user CN`
@@ -489,6 +491,7 @@ impl Settings {
             unixsocket_group: values.text("unixsocketgroup").to_owned(),
             goes_to_background: values.is_on("daemonize"),
             tls_port: values.number("tls-port"),
+            is_tls_required: values.is_on("tls-required"),
             tls: TlsOptions::of_params(Path::new(values.text("dir")), |name| values.text(name)),
             tls_links: TlsLinks::of(values),
             logs_in_by_certificate: values.text("tls-auth-clients-user") != "off",

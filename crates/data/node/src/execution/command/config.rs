@@ -100,7 +100,7 @@ fn set_for_instance(
         cx.command.reply.ok();
         return Ok(());
     }
-    // The port of TLS is for the next master.
+    // The TLS port moves only when the config servers have accepted that port.
     if cx.command.session.runs_transaction && !changed.contains(&"tls-port") {
         cx.node.check_wishes()?;
         let before = std::mem::replace(&mut cx.node.env.config, next);

@@ -16,8 +16,8 @@ pub(crate) fn adopt(cx: &mut NodeContext<'_>, told: &NodeSettings) -> Result<(),
     // Users and parameters decide replies, too.
     cx.command.keys.interest.caches.recall_all();
     let (next, mut problems) = cx.node.env.config.with_instance(&told.params);
-    // No listener moves: the next master reads it when it opens the endpoint.
-    cx.node.env.config.take_from(&next, &["tls-port"]);
+    // No listener moves here: a master follows this port in its turn. Bad files do not keep plain clients admitted.
+    cx.node.env.config.take_from(&next, &["tls-port", "tls-required"]);
     let changed = cx.node.env.config.differing(&next);
     // The files of TLS fit together or not, and have to be read again also when their names are the same.
     let (of_tls, others): (Vec<&str>, Vec<&str>) =
