@@ -14,6 +14,7 @@ mod host;
 mod instance;
 mod log;
 mod log_point;
+pub(crate) mod login;
 pub(crate) mod migrate;
 mod operation;
 mod recover;
@@ -31,7 +32,7 @@ use std::path::PathBuf;
 pub(crate) use access::Access;
 pub(crate) use alarm::{Alarm, Notify};
 use api::Token;
-pub(crate) use at::{At, Query, default_dir};
+pub(crate) use at::{At, Query, default_dir, variable};
 pub(crate) use audit::{Audit, Events};
 pub(crate) use backup::Backup;
 use clap::{Args, Parser, Subcommand};
@@ -75,6 +76,15 @@ pub(crate) enum Command {
     Up(Up),
     /// Show what is wrong, then the instances with their masters and replicas
     Status(Status),
+    /// Open a prompt for an instance, with its address, TLS and user
+    Connect(login::Connect),
+    /// Sign in to a cluster, so that commands work from this machine with your own rights
+    Login(login::Login),
+    /// End the session of a login, and forget its context
+    Logout(login::Logout),
+    /// List the clusters of earlier logins; choose the cluster that commands use
+    #[command(subcommand)]
+    Context(login::Context),
     /// Tell scripts and probes by the exit code whether clients are served
     Health(Health),
     /// Create, list, change, scale and delete instances; move a master

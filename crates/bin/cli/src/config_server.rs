@@ -44,7 +44,7 @@ pub(crate) struct ConfigServer {
     sentinel_password: Option<String>,
     /// It answers for the names of instances in this zone.
     #[serde(default)]
-    dns: Option<Zone>,
+    pub(crate) dns: Option<Zone>,
     /// The port for other regions, unless it is the default.
     #[serde(default)]
     region_port: Option<u16>,

@@ -13,7 +13,8 @@ const FOUND_MAX: usize = 5;
 
 const GROUPS: &[(&str, &[&str])] = &[
     ("Start", &["up", "server", "status"]),
-    ("Instances", &["instance", "spec", "access", "operation"]),
+    ("From another machine", &["login", "logout", "context"]),
+    ("Instances", &["instance", "connect", "spec", "access", "operation"]),
     ("Data", &["backup", "restore", "migrate", "global"]),
     ("Monitoring", &["health", "top", "events", "alarm", "notify", "audit", "log"]),
     ("Cluster", &["host", "agent", "config", "zone", "upgrade", "drill", "user", "trust"]),
@@ -33,7 +34,7 @@ const TOPICS: &[(&str, &str)] = pages! {
     "guides": "install" "production" "container" "kubernetes" "kubernetes-operations" "hosts" "addresses" "sentinel"
         "instances" "cache" "durability" "secure" "cluster" "scaling" "transactions" "queues" "hot-keys" "json" "search"
         "text-search" "bloom"
-        "restore" "backup" "stores" "migrate" "cutover" "import" "console" "users" "monitoring" "alarms" "api" "drills"
+        "restore" "backup" "stores" "migrate" "cutover" "import" "console" "users" "login" "monitoring" "alarms" "api" "drills"
         "memory" "upgrade" "rollback" "host-failures" "config-servers" "zones" "regions" "region-failures";
     "reference": "settings" "commands" "compatibility" "limits" "combinations" "conflicts" "alarm-rules" "metrics" "input"
         "comparison";

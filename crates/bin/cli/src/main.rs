@@ -5,6 +5,7 @@ mod args;
 mod authority;
 mod child;
 mod config_server;
+mod contexts;
 mod dns;
 mod help;
 mod host;
@@ -32,13 +33,14 @@ mod up;
 
 use std::ffi::OsString;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 use allocator as _;
 use anyhow::Result;
-use args::{Cli, Command};
-use clap::{ArgMatches, FromArgMatches as _};
+use args::{At, Cli, Command};
+use clap::FromArgMatches as _;
+use contexts::Cluster;
 use tracing_subscriber::fmt::MakeWriter;
 
 /// Exit code when what was asked for did not happen.
@@ -91,16 +93,9 @@ fn do_as_told(arguments: &[OsString]) -> Result<()> {
     }
     let parsed = help::command().try_get_matches_from(arguments);
     match parsed.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
-        Ok((cli, matches)) => run(cli.command, &named_directory(&matches)),
+        Ok((cli, matches)) => run(cli.command, &At::of(&matches)),
         Err(error) => secrets::without_secrets(error, arguments).exit(),
     }
-}
-
-/// The `--dir` of the innermost subcommand that has this option.
-fn named_directory(matches: &ArgMatches) -> PathBuf {
-    let levels = std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1));
-    let named = levels.filter_map(|level| level.try_get_one::<PathBuf>("dir").ok()?).last();
-    named.cloned().unwrap_or_else(args::default_dir)
 }
 
 /// The directory that the command writes into. `pollux server` finds its directory in its configuration.
@@ -114,13 +109,17 @@ fn written_directory(command: &Command) -> Option<&Path> {
             Some(args::Servers::Restore(args)) => &args.dir,
             Some(_) => return None,
         },
-        Command::Instance(args::Instance::Set(args)) if args.port.is_some() => &args.at.dir,
+        Command::Instance(args::Instance::Set(args))
+            if args.port.is_some() && Cluster::directory(&args.at).is_some() =>
+        {
+            &args.at.dir
+        }
         Command::Log(args::Log::Prune(args)) => &args.dir,
         _ => return None,
     })
 }
 
-fn run(command: Command, dir: &Path) -> Result<()> {
+fn run(command: Command, at: &At) -> Result<()> {
     if let Some(dir) = written_directory(&command) {
         ownership::enter(dir)?;
     }
@@ -129,31 +128,35 @@ fn run(command: Command, dir: &Path) -> Result<()> {
             log_to_stderr("warn");
             block_on(up::run(args))
         }
-        Command::Status(args) => ask(dir, operate::status(&args)),
-        Command::Health(args) => ask(dir, operate::health(&args)),
-        Command::Instance(command) => ask(dir, operate::instance(command)),
-        Command::Backup(command) => ask(dir, operate::backup(command)),
-        Command::Restore(args) => ask(dir, operate::restore(&args)),
-        Command::Operation(command) => ask(dir, operate::operation(command)),
-        Command::Migrate(command) => ask(dir, operate::migrate(command)),
-        Command::Spec(command) => ask(dir, operate::spec(command)),
+        Command::Status(args) => ask(at, operate::status(&args)),
+        Command::Connect(args) => ask(at, operate::prompt(&args)),
+        Command::Login(args) => block_on(operate::login(args)),
+        Command::Logout(args) => block_on(operate::logout(args)),
+        Command::Context(command) => operate::context(command),
+        Command::Health(args) => ask(at, operate::health(&args)),
+        Command::Instance(command) => ask(at, operate::instance(command)),
+        Command::Backup(command) => ask(at, operate::backup(command)),
+        Command::Restore(args) => ask(at, operate::restore(&args)),
+        Command::Operation(command) => ask(at, operate::operation(command)),
+        Command::Migrate(command) => ask(at, operate::migrate(command)),
+        Command::Spec(command) => ask(at, operate::spec(command)),
         Command::Host(args::HostCommand::Run(args)) => {
             log_to_stderr("warn");
             block_on(host::run(args))
         }
-        Command::Host(args::HostCommand::Manage(command)) => ask(dir, operate::host(command)),
-        Command::Zone(command) => ask(dir, operate::zone(command)),
-        Command::Global(command) => ask(dir, operate::global(command)),
-        Command::Upgrade(args) => ask(dir, operate::upgrade(&args)),
-        Command::Drill(command) => ask(dir, operate::drill(command)),
-        Command::Events(args) => ask(dir, operate::events(&args)),
-        Command::Top(args) => ask(dir, operate::top(args)),
-        Command::Alarm(command) => ask(dir, operate::alarm(command)),
-        Command::Notify(command) => ask(dir, operate::notify(command)),
-        Command::User(command) => ask(dir, operate::user(command)),
-        Command::Access(command) => ask(dir, operate::access(command)),
-        Command::Audit(args) => ask(dir, operate::audit(args)),
-        Command::Trust(command) => ask(dir, operate::trust(command)),
+        Command::Host(args::HostCommand::Manage(command)) => ask(at, operate::host(command)),
+        Command::Zone(command) => ask(at, operate::zone(command)),
+        Command::Global(command) => ask(at, operate::global(command)),
+        Command::Upgrade(args) => ask(at, operate::upgrade(&args)),
+        Command::Drill(command) => ask(at, operate::drill(command)),
+        Command::Events(args) => ask(at, operate::events(&args)),
+        Command::Top(args) => ask(at, operate::top(args)),
+        Command::Alarm(command) => ask(at, operate::alarm(command)),
+        Command::Notify(command) => ask(at, operate::notify(command)),
+        Command::User(command) => ask(at, operate::user(command)),
+        Command::Access(command) => ask(at, operate::access(command)),
+        Command::Audit(args) => ask(at, operate::audit(args)),
+        Command::Trust(command) => ask(at, operate::trust(command)),
         Command::Log(command) => log::run(command),
         Command::Agent(args) => {
             log_to_stderr("info");
@@ -161,7 +164,7 @@ fn run(command: Command, dir: &Path) -> Result<()> {
             launch::service(&args.dir, "agent", &args.detach, serve)
         }
         Command::Config(args::Config { command: Some(command), .. }) => {
-            ask(dir, operate::config(command))
+            ask(at, operate::config(command))
         }
         Command::Config(args) => {
             log_to_stderr("info,openraft=error");
@@ -198,9 +201,9 @@ fn run(command: Command, dir: &Path) -> Result<()> {
     }
 }
 
-/// Runs an operator command against the cluster in `dir`, and adds advice to the error of a failed request.
-fn ask(dir: &Path, command: impl Future<Output = Result<()>>) -> Result<()> {
-    block_on(command).map_err(|error| operate::with_advice(dir, error))
+/// Runs an operator command against its cluster, and adds advice to the error of a failed request.
+fn ask(at: &At, command: impl Future<Output = Result<()>>) -> Result<()> {
+    block_on(command).map_err(|error| operate::with_advice(at, error))
 }
 
 /// The control plane's runtime; data nodes have their own loop.

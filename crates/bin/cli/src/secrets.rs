@@ -173,7 +173,7 @@ fn add(words: &mut Vec<OsString>, name: &str, secret: OsString) {
     match (verb.as_slice(), name) {
         (["instance", "user", "set"], "password") => words.push(joined(">")),
         // In one word: a secret may begin with a dash, and `--password` alone has a person asked.
-        (["up" | "user" | "notify", ..], _) | (["migrate", ..], "sentinel-password") => {
+        (["up" | "user" | "notify" | "login", ..], _) | (["migrate", ..], "sentinel-password") => {
             words.push(joined(&format!("--{name}=")))
         }
         (["instance", "set", ..], "requirepass") => words.push(joined("requirepass=")),

@@ -30,9 +30,20 @@ pub(crate) fn is_confirmed(warning: &str) -> io::Result<bool> {
     Ok(answer.trim() == "yes")
 }
 
-/// Asks twice for a new password. `otherwise`: how to give it where there is no terminal. Only within a runtime of tokio, which
+/// Asks for one line, which the terminal shows. `otherwise`: how to give the answer where there is no terminal.
+pub(crate) fn ask_line(question: &str, otherwise: &str) -> Result<String> {
+    if !io::stdin().is_terminal() {
+        bail!(Trouble::usage(format!("the {} is missing", question.to_lowercase()), otherwise));
+    }
+    write!(io::stderr(), "{question}: ")?;
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer)?;
+    Ok(answer.trim().to_owned())
+}
+
+/// Asks for a password. `otherwise`: how to give it where there is no terminal. Only within a runtime of tokio, which
 /// receives the signals while this thread waits for the answer.
-pub(crate) fn ask_new_password(whose: &str, otherwise: &str) -> Result<String> {
+pub(crate) fn ask_password(whose: &str, otherwise: &str) -> Result<String> {
     if !io::stdin().is_terminal() {
         bail!(Trouble::usage(format!("the password of {whose} is missing"), otherwise));
     }
@@ -44,6 +55,12 @@ pub(crate) fn ask_new_password(whose: &str, otherwise: &str) -> Result<String> {
     if password.is_empty() {
         bail!("no password was typed; nothing was changed");
     }
+    Ok(password)
+}
+
+/// Like [`ask_password`], and asks twice.
+pub(crate) fn ask_new_password(whose: &str, otherwise: &str) -> Result<String> {
+    let password = ask_password(whose, otherwise)?;
     if ask("The same again: ")? != password {
         bail!("the two are not the same; nothing was changed");
     }

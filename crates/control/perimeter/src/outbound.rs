@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use reqwest::{Client, Url, redirect};
-use tokio_rustls::rustls::crypto::aws_lc_rs;
 
 const CONNECT: Duration = Duration::from_secs(5);
 const ANSWER: Duration = Duration::from_secs(10);
@@ -20,8 +19,7 @@ pub fn client(url: &Url) -> Result<Client, String> {
     let client = if is_loopback(url) { client.no_proxy() } else { client };
     let built = match url.scheme() {
         "https" => {
-            // The client uses the default provider of the process. An error means that the same provider is installed already.
-            let _ = aws_lc_rs::default_provider().install_default();
+            trust::install_provider();
             client.build()
         }
         // Without TLS no authorities are needed, which a small system may lack.

@@ -25,6 +25,6 @@ pub use authority::{Authority, CLOCK_LATE, IssueError, Issued, NAME_LIFE, finger
 pub use credentials::{Credentials, Peers, rules_for_http};
 pub use identity::{CertificateStatus, Identity, IdentityError, NewKey, Own};
 pub use name::{Name, NameError, Role};
-pub use pin::{PIN_DIGITS, rules_for_joining};
+pub use pin::{PIN_DIGITS, install_provider, rules_for_joining, rules_for_looking};
 pub use rustls::ClientConfig;
 pub use words::{explain, why_failed, why_unanswered};

@@ -3,7 +3,7 @@
 //! A config server sends its authority's certificate along. If that has the fingerprint, it is the one that the person meant, and
 //! the server's own certificate is looked at as ever. Nothing is said to anybody else.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use base::hex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -25,9 +25,29 @@ pub const PIN_DIGITS: usize = 32;
 
 /// Rules for calls to config servers of the authority whose fingerprint begins with `pin`.
 pub fn rules_for_joining(pin: &str) -> ClientConfig {
+    pinned(pin, Arc::default())
+}
+
+/// Rules that trust no server. The cell gets the pin of the authority that a config server shows, for a user to compare.
+pub fn rules_for_looking() -> (ClientConfig, Arc<OnceLock<String>>) {
+    let shown = Arc::default();
+    (pinned("", Arc::clone(&shown)), shown)
+}
+
+/// Makes our provider the default of the process. An HTTP client needs that default to use the authorities of the system.
+pub fn install_provider() {
+    // An error means that the same provider is installed already.
+    let _ = aws_lc_rs::default_provider().install_default();
+}
+
+fn pin_of(certificate: &CertificateDer<'_>) -> String {
+    hex::encode(&Sha256::digest(certificate)[..PIN_DIGITS / 2])
+}
+
+fn pinned(pin: &str, shown: Arc<OnceLock<String>>) -> ClientConfig {
     let provider = Arc::new(aws_lc_rs::default_provider());
     gather_entropy(&provider);
-    let verifier = Arc::new(Pinned { pin: pin.to_owned(), provider: Arc::clone(&provider) });
+    let verifier = Arc::new(Pinned { pin: pin.to_owned(), shown, provider: Arc::clone(&provider) });
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("the provider has ciphers of TLS 1.3")
@@ -42,6 +62,7 @@ pub fn rules_for_joining(pin: &str) -> ClientConfig {
 #[derive(Debug)]
 struct Pinned {
     pin: String,
+    shown: Arc<OnceLock<String>>,
     provider: Arc<CryptoProvider>,
 }
 
@@ -63,10 +84,10 @@ impl ServerCertVerifier for Pinned {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let refuse = |why: Stranger| CertificateError::Other(OtherError(Arc::new(why)));
-        let is_meant = |other: &&CertificateDer<'_>| {
-            self.pin.len() == PIN_DIGITS
-                && hex::encode(&Sha256::digest(other)).starts_with(&self.pin)
-        };
+        if let (Ok(Name { role: Role::Config, .. }), [authority]) = (Name::of(end_entity), others) {
+            self.shown.get_or_init(|| pin_of(authority));
+        }
+        let is_meant = |other: &&CertificateDer<'_>| pin_of(other) == self.pin;
         let authority = others.iter().find(is_meant).ok_or(refuse(Stranger::Authority))?;
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone().into_owned())?;

@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 
 use super::at::{At, Query, default_dir};
 use super::value::{name, number, own_address, port_range, seconds};
+use crate::dns::Zone;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum HostCommand {
@@ -51,6 +52,10 @@ pub(crate) struct RunHost {
     /// Region of this host, such as eu-west. The nodes of an instance are kept in one region
     #[arg(long, value_name = "REGION", value_parser = label)]
     pub(crate) region: Option<String>,
+    /// Answer DNS queries for this zone at the peers, in which NAME is the master of instance NAME. Write ZONE:PORT for another port
+    /// than 53 [default: no DNS]
+    #[arg(long, value_name = "ZONE")]
+    pub(crate) dns: Option<Zone>,
     /// How long a stop waits for a drain of this host that is under way
     #[arg(long, default_value = "1m", value_name = "TIME", value_parser = seconds)]
     pub(crate) drain_timeout: u64,

@@ -131,6 +131,7 @@ impl Directory {
         let mut new = known.clone();
         new.move_to(self.args.listen);
         new.membership.seeds = seeds(&self.args.peers);
+        new.dns = self.args.dns.clone().or(new.dns);
         if new != known {
             new.save(&self.path)?;
         }

@@ -30,7 +30,7 @@ pub(crate) async fn access(command: args::Access) -> Result<()> {
             apply(&at, &name, &ChangeAccess { networks, groups, ..ChangeAccess::default() }).await
         }
         args::Access::List { name, at } => {
-            let access = connect(&at.dir)?.access(&name).await?;
+            let access = connect(&at)?.access(&name).await?;
             show(at.json, &access, list_text(&access));
             Ok(())
         }
@@ -50,14 +50,14 @@ pub(crate) async fn access(command: args::Access) -> Result<()> {
 
 /// Makes the change, and says what holds then.
 async fn apply(at: &At, name: &str, change: &ChangeAccess) -> Result<()> {
-    let access = connect(&at.dir)?.change_access(name, change).await?;
+    let access = connect(at)?.change_access(name, change).await?;
     say(format_args!("{name}: {}", summary(&access)));
     tell_warnings(&access);
     Ok(())
 }
 
 async fn limit(args: &SetLimits) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let before = client.access(&args.name).await?.limits;
     let limits = AccessLimits {
         connections_per_second: args.connections.unwrap_or(before.connections_per_second),
@@ -72,7 +72,7 @@ async fn limit(args: &SetLimits) -> Result<()> {
 }
 
 async fn groups(at: &At, json: bool) -> Result<()> {
-    let groups = connect(&at.dir)?.access_groups().await?;
+    let groups = connect(at)?.access_groups().await?;
     if json {
         say_json(&groups);
         return Ok(());
@@ -111,7 +111,7 @@ async fn change_group(args: &args::access::ChangeGroup) -> Result<()> {
             Some(ChangeGroup { remove: networks.clone(), ..ChangeGroup::default() })
         }
     };
-    let client = connect(&at.dir)?;
+    let client = connect(at)?;
     let Some(change) = change else {
         client.remove_access_group(name).await?;
         say(format_args!("group {name} removed"));

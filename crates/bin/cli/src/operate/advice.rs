@@ -9,7 +9,7 @@ use crate::args::At;
 use crate::out::{say, say_json};
 
 pub(super) async fn advise(name: &str, at: &At, json: bool) -> Result<()> {
-    let advice = connect(&at.dir)?.advice(name).await?;
+    let advice = connect(at)?.advice(name).await?;
     if json {
         say_json(&advice);
         return Ok(());

@@ -21,7 +21,7 @@ const OVER_COUNT: usize = 20;
 pub(crate) async fn alarm(command: args::Alarm) -> Result<()> {
     match command {
         args::Alarm::List { at, rules, over, json } => {
-            let found = connect(&at.dir)?.alarms().await?;
+            let found = connect(&at)?.alarms().await?;
             match (json, rules, over) {
                 (true, _, _) => say_json(&found),
                 (false, true, _) => say(rules_text(&[found.rules, found.instance_rules].concat())),
@@ -31,13 +31,13 @@ pub(crate) async fn alarm(command: args::Alarm) -> Result<()> {
         }
         args::Alarm::Set(args) => set(&args).await?,
         args::Alarm::Test { rule, at } => {
-            let told = connect(&at.dir)?.test_alarm(&rule).await?;
+            let told = connect(&at)?.test_alarm(&rule).await?;
             show(at.json, &told, contacts_text(&told));
             check_arrived(&told)?;
         }
         args::Alarm::Silence(args) => silence(args).await?,
         args::Alarm::Unsilence { id, at } => {
-            let left = connect(&at.dir)?.unsilence(id).await?;
+            let left = connect(&at)?.unsilence(id).await?;
             say(format_args!("silence {id} is over; left: {}", left.len()));
         }
     }
@@ -55,7 +55,7 @@ pub(crate) async fn notify(command: args::Notify) -> Result<()> {
             let headers = headers(&header)?;
             let instances = instance.into_iter().collect();
             let request = AddContact { webhook, email, severity, name, format, headers, instances };
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             let added = client.add_contact(&request).await?;
             if at.json {
                 say_json(&added);
@@ -75,15 +75,15 @@ pub(crate) async fn notify(command: args::Notify) -> Result<()> {
             ));
         }
         args::Notify::List { at } => {
-            let contacts = connect(&at.dir)?.contacts().await?;
+            let contacts = connect(&at)?.contacts().await?;
             show(at.json, &contacts, contacts_text(&contacts));
         }
         args::Notify::Remove { id, at } => {
-            let left = connect(&at.dir)?.remove_contact(id).await?;
+            let left = connect(&at)?.remove_contact(id).await?;
             say(format_args!("contact {id} is told nothing any more; left: {}", left.len()));
         }
         args::Notify::Test { id, at } => {
-            let told = connect(&at.dir)?.test_contact(id).await?;
+            let told = connect(&at)?.test_contact(id).await?;
             check_arrived(std::slice::from_ref(&told))?;
             say(format_args!("{} has taken the message", full_name(&told)));
         }
@@ -134,7 +134,7 @@ async fn set(args: &SetAlarm) -> Result<()> {
         is_default: args.default,
         instance: args.instance.clone().unwrap_or_default(),
     };
-    let rule = connect(&args.at.dir)?.change_alarm(&args.rule, &change).await?;
+    let rule = connect(&args.at)?.change_alarm(&args.rule, &change).await?;
     show(args.at.json, &rule, rules_text(std::slice::from_ref(&rule)));
     Ok(())
 }
@@ -146,13 +146,13 @@ async fn silence(args: SilenceAlarms) -> Result<()> {
         until_ms: clock::unix_ms().plus_ms(args.lasts.saturating_mul(1000)),
         why: args.why.unwrap_or_default(),
     };
-    let made = connect(&args.at.dir)?.silence(&wanted).await?;
+    let made = connect(&args.at)?.silence(&wanted).await?;
     show(args.at.json, &made, silence_text(&made));
     Ok(())
 }
 
 async fn mail(args: Mail) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let server = match (args.server, args.off) {
         (None, false) => client.mail().await,
         (None, true) => client.set_mail(&MailServer::default()).await,

@@ -19,7 +19,7 @@ fn limit(asked: Option<usize>, since: Option<Moment>) -> Option<usize> {
 }
 
 pub(crate) async fn events(args: &args::Events) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let limit = limit(args.limit, args.since);
     let found = match (args.since, limit) {
         // The leader has so many in its memory, and knows for certain that they are the newest.
@@ -50,7 +50,7 @@ pub(crate) async fn events(args: &args::Events) -> Result<()> {
 }
 
 pub(crate) async fn audit(args: args::Audit) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let search = Search {
         who: args.who,
         instance: args.instance,

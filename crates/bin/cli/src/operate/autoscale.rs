@@ -8,7 +8,7 @@ use crate::args;
 use crate::out::{say_error, show};
 
 pub(super) async fn autoscale(args: &args::Autoscale) -> Result<()> {
-    let (client, name) = (connect(&args.at.dir)?, &args.name);
+    let (client, name) = (connect(&args.at)?, &args.name);
     let present = client.instance(name).await?;
     let instance = match changed(present.autoscaling.as_ref().map(|it| it.policy), args) {
         _ if args.off => client.end_autoscaling(name).await?,

@@ -15,6 +15,7 @@ use super::connection::{absolute, connect};
 use super::watch;
 use crate::args;
 use crate::args::backup::{One, Policy};
+use crate::contexts::Cluster;
 use crate::membership::Membership;
 use crate::moment::span;
 use crate::out::{Trouble, align_right, or_dash, say, say_json, show, table, trimmed, utc};
@@ -28,7 +29,7 @@ pub(crate) async fn backup(command: args::Backup) -> Result<()> {
     match command {
         args::Backup::Policy(args) => policy(&args).await,
         args::Backup::Create { name, at } => {
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             let asked = client.create_backup(&name).await;
             let made: Backup = watch::result(&client, asked, at.json).await?;
             show(at.json, &made, text_of_one(&made));
@@ -36,20 +37,21 @@ pub(crate) async fn backup(command: args::Backup) -> Result<()> {
         }
         args::Backup::List { name, at, store, encrypt_key_file } => {
             let store = store.map(|store| store_name(&store, encrypt_key_file.as_deref()));
-            let mut found = list(&connect(&at.dir)?, name.as_deref(), store, at.json).await?;
+            let mut found = list(&connect(&at)?, name.as_deref(), store, at.json).await?;
             found.retain(|backup| name.as_ref().is_none_or(|name| backup.instance == *name));
             show(at.json, &found, text_of_all(&found));
             Ok(())
         }
         args::Backup::Show(One { id, at }) => {
-            let found = connect(&at.dir)?.backup_with_id(&id).await?;
+            let found = connect(&at)?.backup_with_id(&id).await?;
             show(at.json, &found, text_of_one(&found));
             Ok(())
         }
         args::Backup::Verify(args) => verify(&args).await,
         args::Backup::Export { backup: One { id, at }, file, shard } => {
-            let client = connect(&at.dir)?;
-            let host = Membership::of_people(&at.dir)?.map(|membership| membership.host);
+            let client = connect(&at)?;
+            let own = Cluster::directory(&at).map(|dir| Membership::of_people(&dir)).transpose()?;
+            let host = own.flatten().map(|membership| membership.host);
             let file = absolute(&file).display().to_string();
             let wanted = ExportBackup { file, shard, host: host.clone() };
             let asked = client.export_backup(&id, &wanted).await;
@@ -73,7 +75,7 @@ pub(crate) async fn backup(command: args::Backup) -> Result<()> {
             Ok(())
         }
         args::Backup::Delete(One { id, at }) => {
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             let asked = client.delete_backup(&id).await;
             watch::result::<()>(&client, asked, at.json).await?;
             match at.json {
@@ -122,7 +124,7 @@ struct Shown {
 }
 
 async fn policy(args: &Policy) -> Result<()> {
-    let (client, name) = (connect(&args.at.dir)?, &args.name);
+    let (client, name) = (connect(&args.at)?, &args.name);
     let change = ChangeBackupPolicy {
         store: args.store.as_ref().map(|store| store_name(store, None)),
         encrypt_key_file: args.encrypt_key_file.as_deref().map(key_path),
@@ -198,7 +200,7 @@ pub(super) fn recovery_text(recovery: &RecoveryStatus) -> String {
 }
 
 async fn verify(One { id, at }: &One) -> Result<()> {
-    let client = connect(&at.dir)?;
+    let client = connect(at)?;
     let asked = client.verify_backup(id).await;
     let check: Check = watch::result(&client, asked, at.json).await?;
     let why = check.why.as_ref().map_or(String::new(), |why| format!(": {why}"));

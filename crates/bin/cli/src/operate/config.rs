@@ -11,7 +11,7 @@ use crate::out::{keep_for_json, say, show, table, trimmed};
 pub(crate) async fn config(command: args::Servers) -> Result<()> {
     match command {
         args::Servers::List { at } => {
-            let servers = connect(&at.dir)?.cluster().await?;
+            let servers = connect(&at)?.cluster().await?;
             show(at.json, &servers, servers_text(&servers));
         }
         args::Servers::Backup { file, at } => restore::backup(&file, &at).await?,
@@ -20,10 +20,10 @@ pub(crate) async fn config(command: args::Servers) -> Result<()> {
             if switch.at.json {
                 keep_for_json();
             }
-            takeover::take_over(&connect(&switch.at.dir)?, "", yes, &switch).await?;
+            takeover::take_over(&connect(&switch.at)?, "", yes, &switch).await?;
         }
         args::Servers::Remove { id, at } => {
-            let servers = connect(&at.dir)?.remove_server(id).await?;
+            let servers = connect(&at)?.remove_server(id).await?;
             say(format_args!(
                 "config server {id} is out of the group; end its process, and remove its directory"
             ));

@@ -6,8 +6,12 @@ use std::time::{Duration, Instant};
 
 use agent::directory::DirectoryLock;
 use anyhow::{Result, bail};
+use api::ErrorCode;
+use api::client::user::Key;
 use api::client::{Client, ClientError, LEADER_WAIT};
 
+use crate::args::At;
+use crate::contexts::{Cluster, Context};
 use crate::layout::{Found, Layout};
 use crate::membership::Membership;
 use crate::out::Trouble;
@@ -20,16 +24,21 @@ pub(super) const DIAGNOSIS_WAIT: Duration = Duration::from_secs(3);
 const LAUNCH_WAIT: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(50);
 
-/// A client for the cluster in `dir`. The client waits for an election to end.
-pub(super) fn connect(dir: &Path) -> Result<Client> {
+/// A client for the cluster that a command means. The client waits for an election to end.
+pub(super) fn connect(at: &At) -> Result<Client> {
+    let client = match Cluster::find(at)? {
+        Cluster::Directory(dir) => with_secret(&dir)?.searching(),
+        Cluster::Remote { context, .. } => context.client()?,
+    };
+    Ok(client.patient(LEADER_WAIT).telling(report_wait))
+}
+
+fn with_secret(dir: &Path) -> Result<Client> {
     match await_membership(dir)? {
-        Some(host) => {
-            let client = host.client(dir).map_err(|error| {
-                let remedy = "it holds no secret: copy it from another host of the cluster";
-                Trouble::new(format!("it is not known whom to believe: {error:#}"), remedy)
-            })?;
-            Ok(client.searching().patient(LEADER_WAIT).telling(report_wait))
-        }
+        Some(host) => host.client(dir).map_err(|error| {
+            let remedy = "it holds no secret: copy it from another host of the cluster";
+            Trouble::new(format!("it is not known whom to believe: {error:#}"), remedy).into()
+        }),
         None if is_starting(dir) => bail!(Trouble::new(
             format!("the host in {} is starting, and has not joined a cluster yet", dir.display()),
             "ask again, or ask on another host; the log of this host says what it waits for",
@@ -39,7 +48,7 @@ pub(super) fn connect(dir: &Path) -> Result<Client> {
                 "{} is not a directory of `pollux up`, nor of a host that joined",
                 dir.display()
             ),
-            "name the directory with --dir, or start one with `pollux up`",
+            "name the directory with --dir, or start one with `pollux up`; from another machine, use `pollux login URL`",
         )),
     }
 }
@@ -58,8 +67,9 @@ fn await_membership(dir: &Path) -> Result<Option<Membership>> {
     }
 }
 
-/// Waits while the first start of `pollux up` in `dir` has not created its instance yet.
-pub(super) fn await_first_instance(dir: &Path) {
+/// Waits while the first start of `pollux up` has not created its instance yet.
+pub(super) fn await_first_instance(at: &At) {
+    let Some(dir) = &Cluster::directory(at) else { return };
     let begun = Instant::now();
     let is_pending = || matches!(Layout::find(dir), Ok(Found::Ours(it)) if !it.instance_created);
     while is_pending() && is_starting(dir) && begun.elapsed() < LEADER_WAIT {
@@ -81,16 +91,58 @@ fn report_wait(why: &ClientError, wait: Duration) {
     }
 }
 
-/// Adds advice to the error of a request to the cluster in `dir`. Other errors stay as they are.
-pub(crate) fn with_advice(dir: &Path, error: anyhow::Error) -> anyhow::Error {
+/// Adds advice to the error of a request. Other errors stay as they are.
+pub(crate) fn with_advice(at: &At, error: anyhow::Error) -> anyhow::Error {
     // Check only the outermost error: `downcast` would also match an error wrapped in a context, and drop that context.
     if !error.chain().next().is_some_and(|outermost| outermost.is::<ClientError>()) {
         return error;
     }
-    error.downcast().map_or_else(|other| other, |error| advise(dir, error))
+    error.downcast().map_or_else(
+        |other| other,
+        |error| match Cluster::find(at) {
+            Ok(Cluster::Remote { name, context }) => advise_user(name.as_deref(), &context, error),
+            Ok(Cluster::Directory(_)) | Err(_) => advise(Some(&at.dir), error),
+        },
+    )
 }
 
-fn advise(dir: &Path, error: ClientError) -> anyhow::Error {
+/// `name`: that of the context, unless the context comes from the environment.
+fn advise_user(name: Option<&str>, context: &Context, error: ClientError) -> anyhow::Error {
+    let url = &context.url;
+    let login = name.map(|name| format!("run `pollux login --context {name}`"));
+    let (what, remedy) = match &error {
+        ClientError::Stranger { why, .. } if why.contains("does not speak TLS") => {
+            (format!("{url} has no TLS"), "use http://".to_owned())
+        }
+        ClientError::Stranger { .. } => (
+            format!("the certificate of {url} is not from the expected CA, so nothing was sent"),
+            login.map_or(
+                "set POLLUX_FINGERPRINT to the fingerprint that `pollux trust status` shows"
+                    .to_owned(),
+                |login| format!("if the CA was replaced, {login}"),
+            ),
+        ),
+        ClientError::Unreachable { .. } => {
+            (error.to_string(), format!("does this machine reach {url}?"))
+        }
+        ClientError::Refused(refusal) if refusal.code == ErrorCode::Unauthorized => {
+            match (&context.key, login) {
+                (Some(Key::Session { .. }), Some(login)) => {
+                    ("your session has ended".to_owned(), login)
+                }
+                (None, _) => ("this needs a token".to_owned(), "set POLLUX_TOKEN".to_owned()),
+                _ => (
+                    "the token is not known, or its time is over".to_owned(),
+                    "an administrator makes a token with `pollux user token create`".to_owned(),
+                ),
+            }
+        }
+        _ => return advise(None, error),
+    };
+    Trouble::new(what, remedy).into()
+}
+
+fn advise(dir: Option<&Path>, error: ClientError) -> anyhow::Error {
     match error {
         ClientError::Refused(refusal)
             if refusal.message.starts_with("there is nothing at /v1/") =>
@@ -106,12 +158,12 @@ fn advise(dir: &Path, error: ClientError) -> anyhow::Error {
         )
         .into(),
         ClientError::Unreachable { .. } | ClientError::Stranger { .. } => {
-            let remedy = match Layout::find(dir) {
-                Ok(Found::Ours(_)) => {
+            let remedy = match dir.filter(|dir| matches!(Layout::find(dir), Ok(Found::Ours(_)))) {
+                Some(dir) => {
                     let start = unit::start_up(&absolute(dir));
                     format!("is it running? start it with `{start}`, or name another cluster with --dir")
                 }
-                Ok(_) | Err(_) => "are they running? start them on their hosts".to_owned(),
+                None => "are they running? start them on their hosts".to_owned(),
             };
             Trouble::new(error.to_string(), remedy).into()
         }

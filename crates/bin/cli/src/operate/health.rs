@@ -24,7 +24,7 @@ pub(crate) async fn health(args: &args::Health) -> Result<()> {
             leader: None,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             state: HealthWord::Down,
-            problems: vec![with_causes(&super::with_advice(&args.at.dir, error))],
+            problems: vec![with_causes(&super::with_advice(&args.at, error))],
             instances: Vec::new(),
         },
     };
@@ -55,7 +55,7 @@ fn leaderless(servers: &ClusterStatus) -> Trouble {
 }
 
 async fn look(args: &args::Health) -> Result<Health> {
-    let client = connect(&args.at.dir)?.patient(DIAGNOSIS_WAIT);
+    let client = connect(&args.at)?.patient(DIAGNOSIS_WAIT);
     let name = args.name.as_deref();
     let status = client.status().await;
     let servers = client.cluster().await;

@@ -17,22 +17,22 @@ use crate::out::{say, show, table, trimmed, utc};
 pub(crate) async fn host(command: args::Host) -> Result<()> {
     match command {
         args::Host::Invite { at, expires, hosts } => {
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             let invited = client.invite(&CreateInvite { seconds: expires, hosts }).await?;
             show(at.json, &invited, invitation(&invited));
         }
         args::Host::Invitations { at } => {
-            let invites = connect(&at.dir)?.invites().await?;
+            let invites = connect(&at)?.invites().await?;
             show(at.json, &invites, invites_text(&invites));
         }
         args::Host::Uninvite { token, at } => {
             // The whole token may be given as well; its secret part is not needed.
             let id = token.split('.').next().unwrap_or_default();
-            let left = connect(&at.dir)?.withdraw_invite(id).await?;
+            let left = connect(&at)?.withdraw_invite(id).await?;
             say(format_args!("nobody joins with token {id}... any more; {} are open", left.len()));
         }
         args::Host::List { at } => {
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             let hosts = client.hosts().await?;
             // An older config server does not have this route.
             let capacity = if at.json { None } else { client.capacity().await.ok() };
@@ -45,11 +45,11 @@ pub(crate) async fn host(command: args::Host) -> Result<()> {
         args::Host::Drain { name, at, no_wait } => drain(&at, &name, no_wait).await?,
         args::Host::Undrain { name, at } => {
             let request = ChangeHost { draining: Some(false) };
-            let host = connect(&at.dir)?.change_host(&name, &request).await?;
+            let host = connect(&at)?.change_host(&name, &request).await?;
             say(format_args!("host {name} takes nodes again; it has {}", nodes_text(&host.nodes)));
         }
         args::Host::Remove { name, at, lost } => {
-            let host = connect(&at.dir)?.remove_host(&name, lost).await?;
+            let host = connect(&at)?.remove_host(&name, lost).await?;
             say(format_args!("host {name} is removed"));
             warn_of_backups(&host);
             if !host.nodes.is_empty() {
@@ -61,7 +61,7 @@ pub(crate) async fn host(command: args::Host) -> Result<()> {
         }
         args::Host::ReplaceAfter { seconds, at } => {
             let settings = Settings { replace_after_seconds: Some(seconds), ..Settings::default() };
-            connect(&at.dir)?.set(&settings).await?;
+            connect(&at)?.set(&settings).await?;
             say(format_args!(
                 "replicas on a host that is silent for {seconds} s are replaced on other hosts"
             ));
@@ -72,9 +72,11 @@ pub(crate) async fn host(command: args::Host) -> Result<()> {
 
 /// Orders it, and shows how far it is until the host is empty.
 async fn drain(at: &args::At, name: &str, no_wait: bool) -> Result<()> {
-    let client = connect(&at.dir)?;
+    let client = connect(at)?;
+    let instances = client.status().await?.instances;
     let request = ChangeHost { draining: Some(true) };
     let host = client.change_host(name, &request).await?;
+    super::endpoint::warn_of_drain(&instances, &host);
     warn_of_backups(&host);
     let mut drain = Drain::default();
     let mut judge = async || Ok(drain.judge(name, &client.status().await?, clock::tick()));
@@ -87,7 +89,7 @@ async fn drain(at: &args::At, name: &str, no_wait: bool) -> Result<()> {
 }
 
 async fn rebalance(at: &args::Query, request: RebalanceRequest, no_wait: bool) -> Result<()> {
-    let client = connect(&at.dir)?;
+    let client = connect(at)?;
     let plan = client.rebalance(&request).await?;
     show(at.json, &plan, plan_text(&plan, request.dry_run));
     match plan.operation {

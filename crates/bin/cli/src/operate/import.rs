@@ -8,7 +8,7 @@
 //! So a file may lie on any machine that the hosts of the cluster can reach.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _};
 use std::path::Path;
 
 use anyhow::{Result, bail};
@@ -27,8 +27,7 @@ use super::origin::{Origin, open, origin};
 use super::recycle_bin::delete;
 use super::settings::warn_if_closed;
 use super::{sentinel, watch};
-use crate::args::Cutover;
-use crate::membership::Membership;
+use crate::args::{At, Cutover};
 use crate::out::{Trouble, say, say_json};
 
 /// Ctrl-C and SIGTERM, also one that came while nothing waited for it.
@@ -66,14 +65,14 @@ pub(super) struct Options {
 
 /// Creates the instance and returns when it has the data.
 pub(super) async fn create(
-    dir: &Path,
+    at: &At,
     request: CreateInstance,
     from: &str,
     options: Options,
 ) -> Result<()> {
     let from = origin(from)
         .map_err(|why| Trouble::usage(format!("--from: {why}"), "see `pollux help migrate`"))?;
-    let client = connect(dir)?;
+    let client = connect(at)?;
     let mut stop = Stop::listen()?;
     match from {
         Origin::Server(_) if options.skip_unknown_types => bail!(Trouble::usage(
@@ -83,7 +82,7 @@ pub(super) async fn create(
         Origin::Server(source) => {
             stop.or(follow_server(&client, request, source, options.force)).await
         }
-        Origin::File(path) => take_file(&client, dir, request, &path, options, &mut stop).await,
+        Origin::File(path) => take_file(&client, request, &path, options, &mut stop).await,
     }
 }
 
@@ -136,7 +135,6 @@ async fn data_bytes(source: Source) -> Result<u64> {
 /// The instance has all data of the file, or there is none.
 async fn take_file(
     client: &Client,
-    dir: &Path,
     request: CreateInstance,
     path: &Path,
     Options { force, any_port, skip_unknown_types }: Options,
@@ -150,7 +148,7 @@ async fn take_file(
         bail!(Trouble::new(format!("instance {name} exists already"), "choose another name"));
     }
     let sieve = skip_unknown_types.then(|| gates(&status, &request.params));
-    let server = stop.or(FileServer::start(path, reachable_ip(dir)?, sieve)).await?;
+    let server = stop.or(FileServer::start(path, reachable_ip(client), sieve)).await?;
     server.check_databases(&request)?;
     let bytes = stop.or(data_bytes(server.source())).await?;
     let request = ImportRequest { instance: request, source: server.source() };
@@ -206,7 +204,7 @@ async fn take_back(client: &Client, name: &str, source: &Source, stop: &mut Stop
 }
 
 pub(super) async fn cutover(args: &Cutover) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let request = CutoverRequest {
         writers_stopped: args.writers_stopped,
         source_lost: args.source_lost,
@@ -307,8 +305,9 @@ async fn until_copied(
 }
 
 /// An address of this machine at which the cluster reaches it: the one from which it is reached.
-pub(super) fn reachable_ip(dir: &Path) -> Result<IpAddr> {
-    let servers = Membership::of_people(dir)?.map(|host| host.config_servers).unwrap_or_default();
-    let own = servers.iter().find_map(|server| crate::address::towards(server.parse().ok()?).ok());
-    Ok(own.unwrap_or(Ipv4Addr::LOCALHOST.into()))
+pub(super) fn reachable_ip(client: &Client) -> IpAddr {
+    let servers =
+        client.servers().into_iter().flat_map(|server| server.to_socket_addrs()).flatten();
+    let mut own = servers.filter_map(|server| crate::address::towards(server).ok());
+    own.next().unwrap_or(Ipv4Addr::LOCALHOST.into())
 }

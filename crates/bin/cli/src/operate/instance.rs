@@ -20,7 +20,7 @@ pub(crate) async fn instance(command: args::Instance) -> Result<()> {
     match command {
         args::Instance::List { at, deleted: true } => recycle_bin::list(&at, at.json).await,
         args::Instance::List { at, deleted: false } => {
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             let status = client.status().await?;
             if at.json {
                 say_json(&status.instances);
@@ -100,9 +100,9 @@ async fn create(args: args::Create) -> Result<()> {
             any_port: false,
             skip_unknown_types: args.skip_unknown_types,
         };
-        return import::create(&args.at.dir, request, from, options).await;
+        return import::create(&args.at, request, from, options).await;
     }
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let made = client.create_instance(&request).await?;
     super::consequences::warn(&made.warnings);
     let nodes: Vec<String> = made.nodes.iter().map(ToString::to_string).collect();
@@ -117,7 +117,7 @@ async fn create(args: args::Create) -> Result<()> {
 }
 
 async fn failover(args: &args::Failover) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     if !args.at.json {
         say(format_args!("moving the master of {} (at most {} s) ...", args.name, args.timeout));
     }

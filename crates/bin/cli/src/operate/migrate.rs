@@ -128,11 +128,11 @@ async fn call<B: Serialize + Sync, R: DeserializeOwned>(
     body: &B,
 ) -> Result<R> {
     let Target { name, at, .. } = target;
-    connect(&at.dir)?.call(route, &[("name", name)], body).await.map_err(Into::into)
+    connect(at)?.call(route, &[("name", name)], body).await.map_err(Into::into)
 }
 
 async fn result<R: DeserializeOwned>(target: &Target, operation: u64) -> Result<R> {
-    let ended = watch::operation(&connect(&target.at.dir)?, operation, target.at.json).await?;
+    let ended = watch::operation(&connect(&target.at)?, operation, target.at.json).await?;
     match ended.error {
         Some(error) => bail!(error),
         None => Ok(serde_json::from_value(ended.result.unwrap_or_default())?),
@@ -197,7 +197,7 @@ async fn start(args: &Start) -> Result<()> {
         force: args.force,
         dry_run: args.dry_run,
     };
-    let client = connect(&at.dir)?;
+    let client = connect(at)?;
     let trial = StartMigration { dry_run: true, ..request.clone() };
     let tried = async { client.start_migration(name, &trial).await.map(|plan| plan.warnings) };
     let agreed =

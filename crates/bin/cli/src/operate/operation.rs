@@ -15,7 +15,7 @@ pub(crate) async fn operation(command: args::Operation) -> Result<()> {
     match command {
         args::Operation::List { at, instance, running } => {
             let filter = Vec::from_iter(instance.as_deref().map(|name| ("instance", name)));
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             let mut all = client.call(routes::OPERATIONS, &filter, &()).await?;
             if let Some(name) = instance.as_deref().filter(|_| all.is_empty()) {
                 // The name may be mistyped.
@@ -24,11 +24,9 @@ pub(crate) async fn operation(command: args::Operation) -> Result<()> {
             all.retain(|operation| !running || operation.ended_ms.is_none());
             show(at.json, &all, list_text(&all));
         }
-        args::Operation::Show(one) => {
-            print(&find(&connect(&one.at.dir)?, &one).await?, one.at.json)
-        }
+        args::Operation::Show(one) => print(&find(&connect(&one.at)?, &one).await?, one.at.json),
         args::Operation::Wait(one) => {
-            let client = connect(&one.at.dir)?;
+            let client = connect(&one.at)?;
             find(&client, &one).await?;
             let mut ended = watch::operation(&client, one.id, one.at.json).await?;
             // The error goes to standard error. Only JSON has it on standard output, too.
@@ -39,7 +37,7 @@ pub(crate) async fn operation(command: args::Operation) -> Result<()> {
             }
         }
         args::Operation::Cancel(one) => {
-            let client = connect(&one.at.dir)?;
+            let client = connect(&one.at)?;
             client.cancel_operation(one.id).await?;
             let ended = watch::operation(&client, one.id, true).await?;
             print(&ended, one.at.json);

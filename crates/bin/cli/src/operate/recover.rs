@@ -29,8 +29,7 @@ use crate::shape::{Shape, ShapeArgs};
 const PORT_FIRST: u16 = 6379;
 
 pub(crate) async fn restore(args: &Recover) -> Result<()> {
-    let dir = &args.dir.dir;
-    let client = connect(dir)?;
+    let client = connect(&args.dir)?;
     if args.undo {
         return undo(&client, args).await;
     }
@@ -38,7 +37,7 @@ pub(crate) async fn restore(args: &Recover) -> Result<()> {
         return super::lost::restore(&client, args, shard).await;
     }
     if let Some(from) = &args.from {
-        return take_file(&client, dir, args, from).await;
+        return take_file(&client, args, from).await;
     }
     let target = target(args);
     if !args.json {
@@ -73,7 +72,6 @@ pub(crate) async fn restore(args: &Recover) -> Result<()> {
 }
 
 pub(super) async fn clone(args: &CloneInstance) -> Result<()> {
-    let dir = &args.dir.dir;
     let name = args.new_name.clone();
     let request = RestoreRequest {
         target: args.at.map_or(Target::Newest, |Moment(at)| Target::At(at)),
@@ -89,7 +87,7 @@ pub(super) async fn clone(args: &CloneInstance) -> Result<()> {
     if !args.json {
         say(format_args!("source: {} {}", args.name, target_text(&request.target)));
     }
-    restore_instance(&connect(dir)?, (&args.name, args.json), &request).await
+    restore_instance(&connect(&args.dir)?, (&args.name, args.json), &request).await
 }
 
 fn target(args: &Recover) -> Target {
@@ -223,7 +221,7 @@ fn keys_text(outcome: &KeysOutcome, is_dry: bool) -> String {
 }
 
 /// The import of a file, with what is usual for a new instance. For programs the answer is that of any other restore.
-async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> Result<()> {
+async fn take_file(client: &Client, args: &Recover, from: &str) -> Result<()> {
     if from.contains("://") {
         bail!(Trouble::usage(
             "--from takes a file here, not the address of a server",
@@ -234,7 +232,7 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
         keep_for_json();
     }
     if args.in_place {
-        return file_in_place(client, dir, args, from).await;
+        return file_in_place(client, args, from).await;
     }
     if args.dry_run {
         bail!(Trouble::usage(
@@ -265,7 +263,7 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
         any_port: args.port.is_none(),
         skip_unknown_types: args.skip_unknown_types,
     };
-    import::create(dir, request, from, options).await?;
+    import::create(&args.dir, request, from, options).await?;
     if args.json {
         let made = client.instance(&name).await?;
         let (at_ms, bytes) = written(Path::new(from)).with_context(|| from.to_owned())?;
@@ -283,7 +281,7 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
 }
 
 /// Serves the file until the instance has its data.
-async fn file_in_place(client: &Client, dir: &Path, args: &Recover, file: &str) -> Result<()> {
+async fn file_in_place(client: &Client, args: &Recover, file: &str) -> Result<()> {
     let Recover { ref name, force, dry_run, json, skip_unknown_types, .. } = *args;
     origin(file)
         .map_err(|why| Trouble::usage(format!("--from: {why}"), "see `pollux help restore`"))?;
@@ -294,7 +292,7 @@ async fn file_in_place(client: &Client, dir: &Path, args: &Recover, file: &str) 
     let sieve = skip_unknown_types.then(|| gates(&status, &params));
     let (path, mut stop) = (Path::new(file), import::Stop::listen()?);
     let (at_ms, bytes) = written(path).with_context(|| file.to_owned())?;
-    let server = stop.or(FileServer::start(path, import::reachable_ip(dir)?, sieve)).await?;
+    let server = stop.or(FileServer::start(path, import::reachable_ip(client), sieve)).await?;
     let request = RestoreFile {
         source: server.source(),
         file: file.to_owned(),

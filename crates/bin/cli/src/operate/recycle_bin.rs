@@ -30,7 +30,7 @@ pub(super) async fn delete_as_asked(args: &args::Delete) -> Result<()> {
         };
         bail!(Trouble::usage(format!("this would {what}"), "say --yes if that is meant"));
     }
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     match (args.now, args.deleted) {
         (true, _) => remove(&client, name).await,
         (_, true) => remove_deleted(&client, name).await,
@@ -96,7 +96,7 @@ async fn until_gone(client: &Client, name: &str, kept: Option<&DeletedInstance>)
 }
 
 pub(super) async fn undelete(args: &args::Undelete) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let wanted = Undelete { name: args.new_name.clone(), port: args.port };
     let back = client.undelete(&args.name, &wanted).await?;
     if args.at.json {
@@ -109,7 +109,7 @@ pub(super) async fn undelete(args: &args::Undelete) -> Result<()> {
 }
 
 pub(super) async fn erase(args: &args::Erase) -> Result<()> {
-    let (name, dir) = (&args.name, &args.at.dir);
+    let name = &args.name;
     if !args.yes {
         bail!(Trouble::usage(
             format!(
@@ -118,7 +118,7 @@ pub(super) async fn erase(args: &args::Erase) -> Result<()> {
             "say --yes if that is meant",
         ));
     }
-    let client = connect(dir)?;
+    let client = connect(&args.at)?;
     let key_file = args.encrypt_key_file.as_deref();
     let store = args.store.as_ref().map(|store| store_name(store, key_file));
     let asked = client.erase(name, &EraseRequest { store }).await;
@@ -144,7 +144,7 @@ fn erased_text(name: &str, Erased { files, bytes, left, stores, .. }: &Erased) -
 }
 
 pub(super) async fn list(at: &args::At, json: bool) -> Result<()> {
-    let deleted = connect(&at.dir)?.deleted().await?;
+    let deleted = connect(at)?.deleted().await?;
     show(json, &deleted, text(&deleted));
     Ok(())
 }

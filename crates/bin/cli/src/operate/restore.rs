@@ -22,7 +22,7 @@ use crate::{args, named_file, roles, unit};
 const LIFE_SIGN: Duration = Duration::from_secs(2);
 
 pub(super) async fn backup(file: &Path, at: &args::At) -> Result<()> {
-    let text = connect(&at.dir)?.backup().await?;
+    let text = connect(at)?.backup().await?;
     // What cannot be read again is no backup.
     let backup = Backup::decode(&text).context("the config server sent something else")?;
     named_file::write(file, text.as_bytes())

@@ -9,7 +9,7 @@ use crate::args;
 use crate::out::say;
 
 pub(super) async fn scale(args: &args::Scale) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let args::Scale { ref name, shards, proxies, replicas, dry_run, force, .. } = *args;
     let size = ScaleRequest { shards, proxies, replicas, dry_run, force };
     let trial = ScaleRequest { dry_run: true, ..size };

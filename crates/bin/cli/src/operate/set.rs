@@ -13,6 +13,7 @@ use protocol::parameters::{KEEP_TOGETHER, KEEP_TOGETHER_AUTO, is_without_effect,
 use super::connection::connect;
 use super::{access, consequences, settings, watch};
 use crate::args;
+use crate::contexts::Cluster;
 use crate::layout::{Found, INSTANCE, Layout};
 use crate::out::{Trouble, keep_for_json, say, say_json};
 use crate::shape::without_effect;
@@ -39,7 +40,7 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
             "name one with --vip, or leave out --routed"
         ));
     }
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let request = request(args);
     let trial = ChangeInstance { dry_run: true, ..request.clone() };
     let tried = async { client.change_instance(&args.name, &trial).await.map(|it| it.effects) };
@@ -174,6 +175,7 @@ async fn tell_limits(client: &Client, args: &args::Set, instance: &InstanceStatu
 /// The directory of `pollux up` names the port of its instance: it is looked at before the next start.
 fn keep_port(args: &args::Set, port: u16) -> Result<()> {
     if args.name == INSTANCE
+        && Cluster::directory(&args.at).is_some()
         && let Found::Ours(mut layout) = Layout::find(&args.at.dir)?
         && layout.port != port
     {
@@ -273,6 +275,7 @@ pub(super) async fn tell_when_served(client: &Client, name: &str) {
         return say("it does not serve yet; see `pollux status` for when it does");
     };
     say("it serves clients");
+    super::endpoint::tell_if_transient(client, &instance).await;
     tell_if_routed(&instance);
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use api::client::Client;
@@ -22,7 +21,7 @@ use crate::out::{say, say_json, table, trimmed, utc};
 const CHANGES_SHOWN: usize = 20;
 
 pub(super) async fn show(name: &str, at: &At, json: bool) -> Result<()> {
-    let client = connect(&at.dir)?;
+    let client = connect(at)?;
     let instance = client.instance(name).await?;
     let settings = client.instance_settings(name).await?;
     if json {
@@ -131,16 +130,16 @@ pub(super) fn who() -> String {
 pub(super) async fn user(command: args::User) -> Result<()> {
     match command {
         args::User::Set { name, user, at, rules } => {
-            let (rules, dir) = without_dir(rules, at.dir);
-            change(&name, ChangeUser { name: user.clone(), rules: Some(rules) }, &dir).await?;
+            let (rules, at) = without_options(rules, at);
+            change(&name, ChangeUser { name: user.clone(), rules: Some(rules) }, &at).await?;
             say(format_args!("{name}: user {user} saved"));
         }
         args::User::Delete { name, user, at } => {
-            change(&name, ChangeUser { name: user.clone(), rules: None }, &at.dir).await?;
+            change(&name, ChangeUser { name: user.clone(), rules: None }, &at).await?;
             say(format_args!("{name}: user {user} removed"));
         }
         args::User::List { name, at } => {
-            let settings = connect(&at.dir)?.instance_settings(&name).await?;
+            let settings = connect(&at)?.instance_settings(&name).await?;
             if at.json {
                 say_json(&users_json(&settings));
                 return Ok(());
@@ -168,23 +167,25 @@ fn users_json(settings: &InstanceSettings) -> Vec<serde_json::Value> {
     users.iter().map(|(name, rules)| serde_json::json!({"name": name, "rules": rules})).collect()
 }
 
-async fn change(instance: &str, user: ChangeUser, dir: &Path) -> Result<()> {
+async fn change(instance: &str, user: ChangeUser, at: &At) -> Result<()> {
     let request = ChangeInstance { users: vec![user], by: who(), ..ChangeInstance::default() };
-    let changed = connect(dir)?.change_instance(instance, &request).await?;
+    let changed = connect(at)?.change_instance(instance, &request).await?;
     changed.effects.iter().for_each(|effect| say(format_args!("warning: {effect}")));
     Ok(())
 }
 
 /// Rules may begin with a hyphen, so `--dir DIR` after them is taken for two more rules. No rule begins with two hyphens.
-fn without_dir(mut rules: Vec<String>, dir: PathBuf) -> (Vec<String>, PathBuf) {
-    match rules.iter().position(|rule| rule == "--dir") {
-        Some(at) if at + 1 < rules.len() => {
-            let named = PathBuf::from(&rules[at + 1]);
-            rules.drain(at..at + 2);
-            (rules, named)
-        }
-        Some(_) | None => (rules, dir),
+fn without_options(mut rules: Vec<String>, mut at: At) -> (Vec<String>, At) {
+    let mut take = |option: &str| {
+        let place =
+            rules.iter().position(|rule| rule == option).filter(|it| it + 1 < rules.len())?;
+        rules.drain(place..place + 2).next_back()
+    };
+    if let Some(dir) = take("--dir") {
+        (at.dir, at.is_dir_named) = (dir.into(), true);
     }
+    at.context = take("--context").or(at.context);
+    (rules, at)
 }
 
 #[cfg(test)]

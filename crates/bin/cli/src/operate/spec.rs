@@ -12,11 +12,11 @@ use crate::out::{say, show, table, trimmed};
 pub(crate) async fn spec(command: args::Spec) -> Result<()> {
     match command {
         args::Spec::List { at } => {
-            let specs = connect(&at.dir)?.specs().await;
+            let specs = connect(&at)?.specs().await;
             print(&specs?, at.json);
         }
         args::Spec::Show { name, at } => {
-            let spec = connect(&at.dir)?.spec(&name).await;
+            let spec = connect(&at)?.spec(&name).await;
             print_one(&spec?, at.json);
         }
         args::Spec::Set(args) => {
@@ -28,11 +28,11 @@ pub(crate) async fn spec(command: args::Spec) -> Result<()> {
                 connections: args.connections,
                 bandwidth: args.bandwidth,
             };
-            let spec = connect(&args.at.dir)?.change_spec(&args.name, &change).await;
+            let spec = connect(&args.at)?.change_spec(&args.name, &change).await;
             print_one(&spec?, args.at.json);
         }
         args::Spec::Delete { name, at } => {
-            connect(&at.dir)?.delete_spec(&name).await?;
+            connect(&at)?.delete_spec(&name).await?;
             say(format_args!("specification {name} is removed"));
         }
     }

@@ -16,8 +16,8 @@ use crate::args;
 use crate::out::{ALIKE_COUNT_MAX, align_right, kind, or_dash, say, say_json, table, trimmed};
 
 pub(crate) async fn status(args: &args::Status) -> Result<()> {
-    let client = connect(&args.at.dir)?.patient(DIAGNOSIS_WAIT);
-    await_first_instance(&args.at.dir);
+    let client = connect(&args.at)?.patient(DIAGNOSIS_WAIT);
+    await_first_instance(&args.at);
     let mut status = match client.status().await {
         Ok(status) => status,
         Err(error) => return Err(health::why_unknown(&client, error).await),

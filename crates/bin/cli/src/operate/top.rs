@@ -22,8 +22,7 @@ const WIDTH: usize = 200;
 
 pub(crate) async fn top(args: args::Top) -> Result<()> {
     let args::Top { name, at, once, json } = args;
-    let (dir, only) = (&at.dir, name.as_deref());
-    let client = connect(dir)?;
+    let (client, only) = (connect(&at)?, name.as_deref());
     let status = client.status().await?;
     if let Some(name) = only
         && status.instances.iter().all(|instance| instance.name != name)

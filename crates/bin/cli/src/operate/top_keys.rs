@@ -11,13 +11,13 @@ use crate::args;
 use crate::out::{align_right, or_dash, show, table, trimmed};
 
 pub(super) async fn hot(args: &args::TopKeys) -> Result<()> {
-    let keys = connect(&args.at.dir)?.hot_keys(&args.name, args.limit).await?;
+    let keys = connect(&args.at)?.hot_keys(&args.name, args.limit).await?;
     show(args.at.json, &keys, hot_text(&keys));
     Ok(())
 }
 
 pub(super) async fn big(args: &args::TopKeys) -> Result<()> {
-    let keys = connect(&args.at.dir)?.big_keys(&args.name, args.limit).await?;
+    let keys = connect(&args.at)?.big_keys(&args.name, args.limit).await?;
     show(args.at.json, &keys, big_text(&keys));
     Ok(())
 }

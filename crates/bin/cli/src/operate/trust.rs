@@ -13,13 +13,13 @@ use crate::args;
 use crate::out::{Trouble, say, say_json, table, trimmed, utc};
 
 const LOOK: Duration = Duration::from_millis(100);
-/// Of a fingerprint so much is shown: enough to tell two apart.
-const FINGERPRINT_SHOWN: usize = 16;
+/// The digits of a fingerprint that `pollux login` compares.
+const FINGERPRINT_SHOWN: usize = ::trust::PIN_DIGITS;
 
 pub(crate) async fn trust(command: args::Trust) -> Result<()> {
     match command {
         args::Trust::Status { at } => {
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             let status = client.trust().await?;
             if at.json {
                 say_json(&status);
@@ -33,7 +33,7 @@ pub(crate) async fn trust(command: args::Trust) -> Result<()> {
             Ok(())
         }
         args::Trust::Rotate { at, timeout } => {
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             match client.rotate_trust().await {
                 Ok(_) => say("a new authority takes the place of the old one ..."),
                 Err(error) if error.code() == Some(ErrorCode::Conflict) => {
@@ -144,8 +144,8 @@ mod tests {
         let has = |words: &str| {
             text.lines().any(|line| line.split_whitespace().collect::<Vec<_>>().join(" ") == words)
         };
-        assert!(has("bbbbbbbbbbbbbbbb 1970-01-01 1970-01-02 signs"), "{text}");
-        assert!(has("node-3 1970-01-01 03:00 3 h aaaaaaaaaaaaaaaa"), "{text}");
+        assert!(has(&format!("{} 1970-01-01 1970-01-02 signs", "b".repeat(32))), "{text}");
+        assert!(has(&format!("node-3 1970-01-01 03:00 3 h {}", "a".repeat(32))), "{text}");
         assert!(text.ends_with("this waits for node-3"), "{text}");
         assert_eq!(left(UnixMs(1), UnixMs(1)), "NONE");
     }

@@ -16,7 +16,7 @@ use crate::moment::span;
 use crate::out::{Trouble, say, say_json, table, trimmed, utc};
 
 pub(crate) async fn upgrade(args: &Upgrade) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let command = match (&args.command, &args.to) {
         (None, Some(path)) => return begin(&client, args, path).await,
         (Some(command), None) => command,

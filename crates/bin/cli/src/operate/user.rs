@@ -1,9 +1,8 @@
 //! `pollux user`: people, their sessions, and tokens of programs.
 
-use std::path::Path;
-
 use anyhow::{Result, bail};
 use api::client::Client;
+use api::client::user::ServerCheck;
 use api::{
     ApiToken, ChangePerson, CreateLink, CreateToken, ErrorCode, Link, OpenSession, Person, Settings,
 };
@@ -11,36 +10,37 @@ use api::{
 use super::connection::connect;
 use crate::address;
 use crate::args::{self, user as options};
-use crate::membership::Membership;
+use crate::contexts::Cluster;
 use crate::out::{Trouble, say, say_json, show, table, trimmed, utc};
 use crate::terminal::ask_new_password;
 
 const PASSWORD_VARIABLE: &str = "POLLUX_PASSWORD";
-const NO_TERMINAL: &str = "give it with --password-file FILE, or in the variable POLLUX_PASSWORD";
+pub(super) const NO_TERMINAL: &str =
+    "give it with --password-file FILE, or in the variable POLLUX_PASSWORD";
 
 pub(crate) async fn user(command: args::Person) -> Result<()> {
     match command {
         args::Person::Add(args) => add(args).await,
         args::Person::List { at } => {
-            let people = connect(&at.dir)?.people().await?;
+            let people = connect(&at)?.people().await?;
             print(&people, at.json, people_text);
             Ok(())
         }
         args::Person::Set(args) => set(args).await,
         args::Person::Delete { name, at } => {
-            let person = connect(&at.dir)?.delete_person(&name).await?;
+            let person = connect(&at)?.delete_person(&name).await?;
             say(format_args!("{} is removed, and signed out everywhere", person.name));
             Ok(())
         }
         args::Person::Link { name, at, expires } => {
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             let link = client.create_link(&CreateLink { name, seconds: expires }).await?;
             if at.json {
                 say_json(&link);
                 return Ok(());
             }
             let Link { name, path, until_ms } = link;
-            let url = console(&at.dir, &client).await?;
+            let url = console(&at, &client).await?;
             say(format_args!("{url}{path}"));
             if let Some(url) = address::forwarded_url(&url) {
                 say(format_args!("through a forwarded port: {url}{path}"));
@@ -49,7 +49,7 @@ pub(crate) async fn user(command: args::Person) -> Result<()> {
             Ok(())
         }
         args::Person::Sessions { at, end } => {
-            let client = connect(&at.dir)?;
+            let client = connect(&at)?;
             let sessions = match end {
                 Some(id) => client.end_session(&id).await,
                 None => client.sessions().await,
@@ -72,14 +72,11 @@ fn password(given: String, whose: &str) -> Result<String> {
     if !given.is_empty() {
         return Ok(given);
     }
-    match std::env::var(PASSWORD_VARIABLE) {
-        Ok(password) if !password.is_empty() => Ok(password),
-        _ => ask_new_password(whose, NO_TERMINAL),
-    }
+    args::variable(PASSWORD_VARIABLE).map_or_else(|| ask_new_password(whose, NO_TERMINAL), Ok)
 }
 
 async fn add(args: options::AddPerson) -> Result<()> {
-    let (client, dir) = (connect(&args.at.dir)?, &args.at.dir);
+    let client = connect(&args.at)?;
     match client.person(&args.name).await {
         Ok(person) => {
             let remedy = format!("`pollux user set {}` changes them", person.name);
@@ -101,15 +98,20 @@ async fn add(args: options::AddPerson) -> Result<()> {
     };
     let person = client.set_person(&args.name, &change).await?;
     say(people_text(std::slice::from_ref(&person)));
-    say(match person.has_password {
-        true => format!("{} signs in at {}/", person.name, console(dir, &client).await?),
-        false => format!("`pollux user link {}` makes a link to sign in with", person.name),
-    });
+    if !person.has_password {
+        say(format_args!("`pollux user link {}` makes a link to sign in with", person.name));
+        return Ok(());
+    }
+    let (name, url) = (&person.name, console(&args.at, &client).await?);
+    say(format_args!("{name} signs in at {url}/"));
+    let check =
+        pin(&args.at, &client).await.map_or(String::new(), |pin| format!(" --fingerprint {pin}"));
+    say(format_args!("or with: pollux login {url} --user {name}{check}"));
     Ok(())
 }
 
 async fn set(args: options::SetPerson) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     // Only `add` makes somebody new, so that a slip of the finger does not.
     let person = client.person(&args.name).await?;
     let password = args.password.map(|given| password(given, &person.name)).transpose()?;
@@ -135,7 +137,7 @@ async fn token(command: options::Token) -> Result<()> {
                 sees_data: args.data,
                 seconds: args.expires,
             };
-            let created = connect(&args.at.dir)?.create_token(&request).await?;
+            let created = connect(&args.at)?.create_token(&request).await?;
             if args.at.json {
                 say_json(&created);
                 return Ok(());
@@ -147,13 +149,13 @@ async fn token(command: options::Token) -> Result<()> {
             ));
         }
         options::Token::List { at } => {
-            let tokens = connect(&at.dir)?.tokens().await?;
+            let tokens = connect(&at)?.tokens().await?;
             print(&tokens, at.json, tokens_text);
         }
         options::Token::Delete { id, at } => {
             // The whole token may be given as well; its secret part is not needed.
             let id = id.split('.').next().unwrap_or_default();
-            let left = connect(&at.dir)?.delete_token(id).await?;
+            let left = connect(&at)?.delete_token(id).await?;
             say(format_args!("nobody gets in with token {id} any more; {} are left", left.len()));
         }
     }
@@ -161,7 +163,7 @@ async fn token(command: options::Token) -> Result<()> {
 }
 
 async fn open_reading(is_open: bool, at: &args::At) -> Result<()> {
-    let client = connect(&at.dir)?;
+    let client = connect(at)?;
     let settings = Settings { open_reading: Some(is_open), ..Settings::default() };
     client.set(&settings).await?;
     if is_open {
@@ -179,14 +181,25 @@ async fn open_reading(is_open: bool, at: &args::At) -> Result<()> {
 }
 
 /// Where a browser finds the console.
-async fn console(dir: &Path, client: &Client) -> Result<String> {
-    let known = Membership::of_people(dir)?;
-    let scheme = if known.as_ref().is_some_and(|it| it.encrypted) { "https" } else { "http" };
+async fn console(at: &args::At, client: &Client) -> Result<String> {
+    if let Cluster::Remote { context, .. } = Cluster::find(at)? {
+        return Ok(context.url.to_string());
+    }
     // The leader answers for certain; where it is not known any of them will do.
     let group = client.cluster().await.ok();
     let leader = group.and_then(|group| group.members.into_iter().find(|member| member.leader));
-    let first = || known.and_then(|it| it.config_servers.into_iter().next()).unwrap_or_default();
-    Ok(format!("{scheme}://{}", leader.map_or_else(first, |leader| leader.address)))
+    let first = || client.servers().into_iter().next().unwrap_or_default();
+    Ok(client.url_of(&leader.map_or_else(first, |leader| leader.address)))
+}
+
+/// The pin of the CA that a login at the [`console`] meets.
+async fn pin(at: &args::At, client: &Client) -> Option<String> {
+    if let Ok(Cluster::Remote { context, .. }) = Cluster::find(at) {
+        let ServerCheck::Pinned(pin) = context.check else { return None };
+        return Some(pin);
+    }
+    let signer = client.trust().await.ok()?.authorities.into_iter().find(|it| it.signs)?;
+    args::login::fingerprint(&signer.fingerprint).ok()
 }
 
 fn instances_text(instances: &[String]) -> String {

@@ -47,7 +47,7 @@ struct Row {
 }
 
 pub(super) async fn verify(args: &args::Verify) -> Result<()> {
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let deadline = Instant::now() + Duration::from_secs(args.timeout);
     let mut round = 1;
     let rows = loop {

@@ -16,7 +16,7 @@ use crate::terminal;
 pub(crate) async fn zone(command: ZoneCommand) -> Result<()> {
     match command {
         ZoneCommand::List { at } => {
-            let zones = connect(&at.dir)?.call(routes::ZONES, &[], &()).await?;
+            let zones = connect(&at)?.call(routes::ZONES, &[], &()).await?;
             show(at.json, &zones, zones_text(&zones));
             Ok(())
         }
@@ -30,7 +30,7 @@ async fn failover(failover: &ZoneFailover) -> Result<()> {
     if args.at.json {
         keep_for_json();
     }
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let ask = async |request| client.call(routes::ZONE_FAILOVER, &[("zone", zone)], &request).await;
     if majority::losses_left(&client.cluster().await?).is_none() {
         return takeover::take_over(&client, zone, *yes, args).await;
@@ -61,7 +61,7 @@ async fn failback(args: &ZoneSwitch) -> Result<()> {
     if args.at.json {
         keep_for_json();
     }
-    let client = connect(&args.at.dir)?;
+    let client = connect(&args.at)?;
     let request = SwitchZones { dry_run: args.dry_run, accept_data_loss: false };
     let plan = client.call(routes::ZONE_FAILBACK, &[], &request).await?;
     if !plan.moves.is_empty() {

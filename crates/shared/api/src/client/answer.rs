@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use reqwest::RequestBuilder;
+use reqwest::{RequestBuilder, Response};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::timeout;
 
-use super::foreign_answer;
+use super::{ClientError, foreign_answer};
 use crate::ApiError;
 
 /// Bounds a whole answer that keeps trickling in.
@@ -42,6 +42,14 @@ impl Unanswered {
         }
     }
 
+    /// The error of a request that went to this server alone.
+    pub(super) fn at(&self, address: &str) -> ClientError {
+        match self.distrust() {
+            Some(why) => ClientError::Stranger { address: address.to_owned(), why },
+            None => ClientError::Unreachable { tried: address.to_owned(), last: self.why() },
+        }
+    }
+
     /// What is wrong with the certificate of the server, if that is the reason.
     pub(super) fn distrust(&self) -> Option<String> {
         let Unanswered::Http(error) = self else { return None };
@@ -55,7 +63,21 @@ pub(super) async fn receive<A: DeserializeOwned>(
     address: &str,
     patience: Duration,
 ) -> Result<Result<A, ApiError>, Unanswered> {
-    let mut response = timeout(patience, request.timeout(patience.max(WHOLE_MAX)).send()).await??;
+    read(send(request, patience).await?, address, patience).await
+}
+
+pub(super) async fn send(
+    request: RequestBuilder,
+    patience: Duration,
+) -> Result<Response, Unanswered> {
+    Ok(timeout(patience, request.timeout(patience.max(WHOLE_MAX)).send()).await??)
+}
+
+pub(super) async fn read<A: DeserializeOwned>(
+    mut response: Response,
+    address: &str,
+    patience: Duration,
+) -> Result<Result<A, ApiError>, Unanswered> {
     let (status, mut body) = (response.status(), Vec::new());
     while let Some(part) = timeout(patience.max(PAUSE_MIN), response.chunk()).await?? {
         body.extend_from_slice(&part);

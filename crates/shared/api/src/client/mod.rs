@@ -20,6 +20,7 @@ mod program;
 mod search;
 mod takeover;
 mod target;
+pub mod user;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -28,7 +29,7 @@ use std::time::{Duration, Instant};
 
 use base::ClusterId;
 use base::percent::encode_segment;
-use reqwest::{Method, RequestBuilder, StatusCode};
+use reqwest::{ClientBuilder, Method, RequestBuilder, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use trust::{ClientConfig, Credentials, Identity, IdentityError};
@@ -143,6 +144,8 @@ pub struct Client {
     searches: bool,
     /// Cluster and secret; a stranger has none.
     credentials: Option<(ClusterId, String)>,
+    /// The credential of a user or a program, instead of the secret.
+    key: Option<user::Key>,
     /// Identity of the machine that calls, if it is one of the cluster or joins.
     machine: Option<String>,
     /// The person who calls, for the audit log.
@@ -198,17 +201,24 @@ impl Client {
         is_secure: bool,
         credentials: Option<(ClusterId, String)>,
     ) -> Client {
-        let (scheme, connect_timeout) = match is_secure {
-            true => ("https", HANDSHAKE_TIMEOUT),
-            false => ("http", CONNECT_TIMEOUT),
-        };
-        let http = reqwest::Client::builder()
+        let http = Client::builder(is_secure).tls_backend_preconfigured(rules).build();
+        let http = http.expect("a client whose rules of TLS are made has nothing to fail at");
+        Client { credentials, ..Client::anonymous(addresses, http, is_secure) }
+    }
+
+    fn builder(is_secure: bool) -> ClientBuilder {
+        let connect_timeout = if is_secure { HANDSHAKE_TIMEOUT } else { CONNECT_TIMEOUT };
+        // A redirect must not take a secret or a password to another server.
+        let redirects = reqwest::redirect::Policy::none();
+        reqwest::Client::builder()
             .connect_timeout(connect_timeout)
+            .redirect(redirects)
             .no_proxy()
             .tcp_nodelay(true)
-            .tls_backend_preconfigured(rules)
-            .build()
-            .expect("a client whose rules of TLS are made has nothing to fail at");
+    }
+
+    fn anonymous(addresses: Vec<String>, http: reqwest::Client, is_secure: bool) -> Client {
+        let scheme = if is_secure { "https" } else { "http" };
         let addresses = Mutex::new(addresses.into());
         Client {
             http,
@@ -218,7 +228,8 @@ impl Client {
             failed_rounds: AtomicU32::new(0),
             is_first_heard: AtomicBool::new(false),
             searches: false,
-            credentials,
+            credentials: None,
+            key: None,
             machine: None,
             by: None,
             wait: Duration::ZERO,
@@ -298,6 +309,11 @@ impl Client {
         }
     }
 
+    /// The URL of the config server at `address`.
+    pub fn url_of(&self, address: &str) -> String {
+        format!("{}://{address}", self.scheme)
+    }
+
     /// `host:port` of the known config servers.
     pub fn servers(&self) -> Vec<String> {
         self.addresses().iter().cloned().collect()
@@ -322,15 +338,7 @@ impl Client {
         request: &Request<'_, B>,
         patience: Duration,
     ) -> Result<A, ClientError> {
-        match self.ask(address, request, patience).await {
-            Ok(answer) => answer.map_err(ClientError::Refused),
-            Err(error) if let Some(why) = error.distrust() => {
-                Err(ClientError::Stranger { address: address.to_owned(), why })
-            }
-            Err(last) => {
-                Err(ClientError::Unreachable { tried: address.to_owned(), last: last.why() })
-            }
-        }
+        Ok(self.ask(address, request, patience).await.map_err(|error| error.at(address))??)
     }
 
     /// Asks until there is an answer, or until the time to wait for a leader is over.
@@ -429,7 +437,7 @@ impl Client {
                     dead.push(address);
                 }
                 Ok(Err(refusal)) => return Err(refused(refusal, lost.take())),
-                // What a token names does not change, so there is nothing to wait for.
+                // A pinned authority does not change, so there is nothing to wait for.
                 Err(error)
                     if self.credentials.is_none()
                         && let Some(why) = error.distrust() =>
@@ -481,11 +489,14 @@ impl Client {
         path: &str,
         patience: Duration,
     ) -> RequestBuilder {
-        let url = format!("{}://{address}{path}", self.scheme);
+        let url = self.url_of(address) + path;
         let mut request = self.http.request(method.clone(), url).timeout(patience);
         if let Some((cluster, secret)) = &self.credentials {
             request =
                 request.header(CLUSTER_HEADER, cluster.to_string()).header(SECRET_HEADER, secret);
+        }
+        if let Some(key) = &self.key {
+            request = key.sign(request, self.scheme, address);
         }
         if let Some(by) = &self.by {
             request = request.header(BY_HEADER, by);

@@ -44,8 +44,7 @@ pub(crate) async fn drill(command: args::Drill) -> Result<()> {
         args::Drill::Host { target, outage } => (DrillKind::Host, target, Some(outage)),
         args::Drill::Zone { target, outage } => (DrillKind::Zone, target, Some(outage)),
     };
-    let dir = &target.at.dir;
-    let client = connect(dir)?;
+    let client = connect(&target.at)?;
     let seconds = outage.map(|outage| outage.seconds);
     let cut_network = outage.is_some_and(|outage| outage.cut_network);
     let request = DrillRequest { kind, seconds, check_only: true, cut_network };

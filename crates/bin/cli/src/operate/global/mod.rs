@@ -76,7 +76,7 @@ impl<'a> Cluster<'a> {
         if args.at.json {
             keep_for_json();
         }
-        Ok(Cluster { client: connect(&args.at.dir)?, args })
+        Ok(Cluster { client: connect(&args.at)?, args })
     }
 
     fn print<T: Serialize>(&self, value: &T, text: impl FnOnce(&T) -> String) {

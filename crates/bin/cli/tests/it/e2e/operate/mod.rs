@@ -4,6 +4,7 @@ mod access;
 mod alarms;
 mod browse;
 mod collect;
+mod login;
 mod people;
 mod records;
 mod series;

@@ -1,0 +1,161 @@
+//! The command line on another machine: without the cluster's directory, and with the rights of one user.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+use testkit::certificates::Authority;
+use testkit::site::Site;
+use testkit::wait::eventually;
+
+use super::super::POLLUX;
+
+/// A home with nothing of the cluster in it.
+struct Laptop {
+    home: TempDir,
+    variables: Vec<(&'static str, String)>,
+}
+
+impl Laptop {
+    fn new(variables: &[(&'static str, &str)]) -> Laptop {
+        let variables =
+            variables.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+        Laptop { home: tempfile::tempdir().unwrap(), variables }
+    }
+
+    /// Whether the command has succeeded, and all that it has printed.
+    fn try_run(&self, line: &str) -> (bool, String) {
+        let mut command = Command::new(POLLUX);
+        command.args(line.split(' ')).current_dir(&self.home).stdin(Stdio::null()).env_clear();
+        command.env("HOME", self.home.path()).env("PATH", std::env::var_os("PATH").unwrap());
+        let output = command.envs(self.variables.clone()).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.success(), text)
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        let (is_done, text) = self.try_run(line);
+        assert!(is_done, "{line}: {text}");
+        text
+    }
+
+    #[track_caller]
+    fn refused(&self, line: &str, reason: &str) {
+        let (is_done, text) = self.try_run(line);
+        assert!(!is_done && text.contains(reason), "{line}: {text}");
+    }
+}
+
+fn walk_as_operator(bob: &Laptop) {
+    for line in [
+        "status",
+        "instance list",
+        "instance show default",
+        "instance set default timeout=100",
+        "instance failover default",
+        "access allow default 127.0.0.0/8",
+        "backup list default",
+        "operation list",
+        "host list",
+        "config list",
+        "events",
+        "alarm list",
+        "context use prod",
+    ] {
+        bob.run(line);
+    }
+    for line in [
+        "instance create other --port 1",
+        "instance delete default --yes",
+        "user add eve --role administrator --no-password",
+        "user token create more",
+        "host invite",
+        "trust rotate",
+        "config backup config.json",
+    ] {
+        bob.refused(line, "bob has the role operator");
+    }
+}
+
+/// A running instance gets TLS, and `connect` follows.
+fn connect_with_tls(bob: &Laptop) {
+    assert_eq!(bob.run("connect default -- SET key 1"), "OK\n");
+    let (authority, dir) = (Authority::new("shop"), bob.home.path());
+    let (ca, identity) = (authority.write(dir, "ca"), authority.issue(dir, "server"));
+    bob.run(&format!(
+        "instance set default tls-port={} tls-required=yes tls-auth-clients=no tls-cert-file={} tls-key-file={} --yes",
+        testkit::ports::free_address().port(),
+        identity.certificate_file.display(),
+        identity.key_file.display(),
+    ));
+    let get = format!("connect default --cacert {} -- GET key", ca.display());
+    eventually("an answer with TLS", || (bob.try_run(&get).1 == "1\n").then_some(()));
+    bob.refused("connect default --no-tls", "only TLS");
+}
+
+#[test]
+fn a_user_works_without_the_directory_of_the_cluster() {
+    let site = Site::running(POLLUX, &["--encrypt"]);
+    let added = site.run(&["user", "add", "bob", "--role", "operator", "--password=correct horse"]);
+    let login = added.lines().find_map(|line| line.strip_prefix("or with: pollux ")).expect(&added);
+    let ["login", url, "--user", "bob", "--fingerprint", pin] =
+        Vec::from_iter(login.split(' '))[..]
+    else {
+        panic!("{login}")
+    };
+    assert!(site.run_line("trust status").contains(pin));
+    site.run_line("user open-reading off");
+
+    // No password leaves the machine before the CA is known.
+    let bob = Laptop::new(&[("POLLUX_PASSWORD", "correct horse")]);
+    bob.refused("status", "pollux login URL");
+    bob.refused(&format!("login {url} --user bob"), pin);
+    bob.refused(&login.replace(pin, &"0".repeat(32)), "nothing was sent");
+    assert!(!site.run_line("audit").contains("with a password"));
+    bob.refused(&format!("{login} --password wrong"), "the name or the password is wrong");
+    assert!(bob.run(&format!("{login} --context prod")).contains("as bob (operator)"));
+    let file = bob.home.path().join(".config/pollux/contexts.json");
+    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+    assert!(!fs::read_to_string(&file).unwrap().contains("horse"));
+
+    walk_as_operator(&bob);
+    let audit = site.run_line("audit");
+    assert!(audit.contains("bob from 127.0.0.1: PATCH /v1/instances/default: ok"), "{audit}");
+    assert!(bob.run("context list").contains("prod"));
+    bob.refused("status --context other", "there is no context");
+
+    connect_with_tls(&bob);
+
+    // A program has a token, and no file.
+    let created = site.run_line("user token create ci --role viewer");
+    let token = created.lines().next().unwrap();
+    let mut ci =
+        Laptop::new(&[("POLLUX_URL", url), ("POLLUX_TOKEN", token), ("POLLUX_FINGERPRINT", pin)]);
+    ci.run("instance list");
+    ci.refused("instance set default timeout=1", "token ci has the role viewer");
+    ci.run(&format!("instance set default timeout=1 --dir {}", site.data().display()));
+    ci.variables.pop();
+    assert!(!ci.try_run("instance list").0, "the CA is not known");
+
+    // A session that has ended says so, and a login without arguments renews it.
+    site.run(&["user", "set", "bob", "--password=another horse"]);
+    bob.refused("instance set default timeout=2", "pollux login --context prod");
+    let dir = bob.home.path();
+    fs::write(dir.join("password"), "another horse\r\n").unwrap();
+    bob.run("login --password-file password");
+    bob.run("logout");
+    assert!(site.run_line("user sessions").contains("nobody"));
+    bob.refused("status", "pollux login URL");
+
+    let link = site.run_line("user link bob");
+    assert!(
+        bob.run(&format!("login {} --fingerprint {pin}", link.lines().next().unwrap()))
+            .contains("as bob")
+    );
+    fs::write(dir.join("token"), token).unwrap();
+    assert!(!bob.run(&format!("login {url} --token-file token --context ci")).contains(token));
+    assert!(!bob.run("context list --json").contains(token));
+    bob.refused(&format!("login {url} --token wrong"), "the token is not known");
+}
