@@ -219,7 +219,7 @@ pub(super) async fn store_switches(app: &App, name: &str, by: &str) -> Result<()
 }
 
 /// Waits until the nodes and proxies on hosts that report have applied this revision, but no longer than `limit`. Returns a
-/// warning if any process has not applied it.
+/// warning if any process has not applied it, or cannot use its files of TLS.
 pub(super) async fn until_followed(
     app: &App,
     name: &str,
@@ -235,8 +235,23 @@ pub(super) async fn until_followed(
     app.controller.with(|state, observed, _| {
         let late = lagging(state, observed, name, revision);
         let late: Vec<String> = late.into_iter().map(|(process, _)| process).collect();
-        (!late.is_empty()).then(|| format!("{UNCONFIRMED} {}", late.join(", ")))
+        (!late.is_empty())
+            .then(|| format!("{UNCONFIRMED} {}", late.join(", ")))
+            .or_else(|| tls_trouble(state, observed, name))
     })
+}
+
+/// Only the hosts can read a certificate, so a wrong path shows only after the change. The status shows it some seconds later.
+fn tls_trouble(state: &Desired, observed: &Observed, name: &str) -> Option<String> {
+    let shards = state.instances.get(name)?.shards.iter().filter_map(|id| state.shards.get(id));
+    let nodes = shards.flat_map(|shard| &shard.nodes).filter_map(|id| {
+        Some((&state.nodes.get(id)?.host, observed.nodes.get(id)?.error.as_ref()?))
+    });
+    let proxies = state.proxies_of(name).filter_map(|proxy| {
+        Some((&proxy.host, observed.proxies.get(&proxy.id)?.state.as_ref()?.error.as_ref()?))
+    });
+    let (host, error) = proxies.chain(nodes).find(|(_, error)| error.contains("TLS"))?;
+    Some(format!("the change is stored, but TLS does not work on host {host}: {error}"))
 }
 
 /// The running nodes and proxies of an instance that have not applied this revision, each with its host.

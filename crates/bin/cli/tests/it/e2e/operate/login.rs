@@ -82,11 +82,14 @@ fn walk_as_operator(bob: &Laptop) {
 /// A running instance gets TLS, and `connect` follows.
 fn connect_with_tls(bob: &Laptop) {
     assert_eq!(bob.run("connect default -- SET key 1"), "OK\n");
+    let port = testkit::ports::free_address().port();
+    let wrong =
+        bob.run(&format!("instance set default tls-port={port} tls-cert-file=/no/such/file"));
+    assert!(wrong.contains("TLS does not work") && wrong.contains("/no/such/file"), "{wrong}");
     let (authority, dir) = (Authority::new("shop"), bob.home.path());
     let (ca, identity) = (authority.write(dir, "ca"), authority.issue(dir, "server"));
     bob.run(&format!(
-        "instance set default tls-port={} tls-required=yes tls-auth-clients=no tls-cert-file={} tls-key-file={} --yes",
-        testkit::ports::free_address().port(),
+        "instance set default tls-port={port} tls-required=yes tls-auth-clients=no tls-cert-file={} tls-key-file={} --yes",
         identity.certificate_file.display(),
         identity.key_file.display(),
     ));
