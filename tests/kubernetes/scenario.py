@@ -218,7 +218,9 @@ def more_hosts_and_shards():
     instance("sharded", edition="cluster", shards=3, proxies=3)
     wait("polluxinstance/sharded")
     assert len(rest("instances/sharded")["shards"]) == 3 and rest("hosts")[3]["nodes"]
-    for _ in range(2):
+    for count in [4, 3]:
+        # A pod is not ready while its new proxy starts, and the chart refuses an update meanwhile.
+        wait_hosts(count)
         # The second time, the pod comes back with the volume of a removed host.
         helm("--set hosts=4")
         wait_hosts(4)
