@@ -79,7 +79,7 @@ fn through_a_proxy(spec: &CommandSpec) -> String {
 }
 
 fn is_local_search(spec: &CommandSpec) -> bool {
-    matches!(spec.name, "ft._list" | "ft.cursor|del" | "ft.cursor|read")
+    !spec.keys.is_empty() || matches!(spec.name, "ft._list" | "ft.cursor|del" | "ft.cursor|read")
 }
 
 /// Whether it shows or changes other connections.
