@@ -298,38 +298,36 @@ impl Graph {
         budget: &mut Budget<'_>,
     ) -> Result<Vec<Neighbour>, Halt> {
         let Walk { level, effort, passes, .. } = walk;
-        VISITED.with_borrow_mut(|visited| {
-            visited.reset(self.nodes.len());
-            let mut found: BinaryHeap<_> = starts
-                .iter()
-                .copied()
-                .filter(|it| visited.insert(it.id) && passes(it.id))
-                .collect();
-            let (mut open, mut fresh) =
-                (BinaryHeap::from_iter(starts.iter().copied().map(Reverse)), Vec::new());
-            let is_far = |found: &BinaryHeap<Neighbour>, node| {
-                found.len() >= effort && found.peek().is_some_and(|worst| node > *worst)
-            };
-            while let Some(Reverse(next)) = open.pop().filter(|next| !is_far(&found, next.0)) {
-                fresh.clear();
-                fresh.extend(self.links(next.id, level).iter().filter(|id| visited.insert(**id)));
-                fresh.iter().copied().for_each(&measure.prefetch);
-                budget.spend(2 * measure.units * (1 + fresh.len()))?;
-                for (at, id) in fresh.iter().enumerate() {
-                    let node = (measure.distance)(*id, fresh.get(at + 1).copied());
-                    // The last test reads memory, and few nodes get so far. A removed node has a meaningless distance.
-                    if !is_far(&found, node) && self.has(node.id, level) {
-                        vector::prefetch(&self.nodes[node.id as usize]);
-                        open.push(Reverse(node));
-                        found.extend(passes(node.id).then_some(node));
-                        if found.len() > effort {
-                            found.pop();
-                        }
+        // In a closure of the thread-local, the compiler would not inline the steps of this loop.
+        let mut visited = VISITED.take();
+        visited.reset(self.nodes.len());
+        let mut found: BinaryHeap<_> =
+            starts.iter().copied().filter(|it| visited.insert(it.id) && passes(it.id)).collect();
+        let (mut open, mut fresh) =
+            (BinaryHeap::from_iter(starts.iter().copied().map(Reverse)), Vec::new());
+        let is_far = |found: &BinaryHeap<Neighbour>, node| {
+            found.len() >= effort && found.peek().is_some_and(|worst| node > *worst)
+        };
+        while let Some(Reverse(next)) = open.pop().filter(|next| !is_far(&found, next.0)) {
+            fresh.clear();
+            fresh.extend(self.links(next.id, level).iter().filter(|id| visited.insert(**id)));
+            fresh.iter().copied().for_each(&measure.prefetch);
+            budget.spend(2 * measure.units * (1 + fresh.len()))?;
+            for (at, id) in fresh.iter().enumerate() {
+                let node = (measure.distance)(*id, fresh.get(at + 1).copied());
+                // The last test reads memory, and few nodes get so far. A removed node has a meaningless distance.
+                if !is_far(&found, node) && self.has(node.id, level) {
+                    vector::prefetch(&self.nodes[node.id as usize]);
+                    open.push(Reverse(node));
+                    found.extend(passes(node.id).then_some(node));
+                    if found.len() > effort {
+                        found.pop();
                     }
                 }
             }
-            Ok(found.into_sorted_vec())
-        })
+        }
+        VISITED.set(visited);
+        Ok(found.into_sorted_vec())
     }
 }
 
