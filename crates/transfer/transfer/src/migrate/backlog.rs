@@ -110,7 +110,7 @@ pub(super) struct Backlog {
     pub(super) scan: Option<Scan>,
     /// Another scan must follow.
     pub(super) needs_scan: bool,
-    /// The feeds miss some changes, so only a comparison without writers is a proof.
+    /// The feeds miss some changes, so a comparison counts only without writers, or while `coverage` finds no gap.
     pub(super) is_inexact: bool,
     /// The first keys of unknown types, each with its type.
     pub(super) skipped: BTreeSet<(Key, String)>,

@@ -7,6 +7,7 @@ mod guard;
 mod import;
 mod open;
 mod open_import;
+mod tracking;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use wire::resp::response::Response;
 
 use self::audit::Audit;
 use self::follow::{ROUND_MIN, Round};
+use self::tracking::Tracking;
 use super::backlog::{Backlog, Position, Turn};
 use super::context::Context;
 use super::copier::{Copier, Mode};
@@ -42,6 +44,7 @@ const QUIET: Duration = Duration::from_millis(500);
 /// Writers are stopped after a round that was this short, or after some tries.
 const LAST_ROUND: Duration = Duration::from_millis(300);
 const LAST_ROUND_TRIES: usize = 3;
+const UNTRACKED: &str = "the copying was interrupted after the first comparison";
 
 pub(super) struct Session<'s, 'o> {
     context: &'s mut Context<'o>,
@@ -59,6 +62,10 @@ pub(super) struct Session<'s, 'o> {
     snapshots: Option<Snapshots>,
     /// Present if the feeds have keyspace events.
     audit: Option<Audit>,
+    /// During a cutover with keyspace events. The error says why the events prove nothing.
+    tracking: Result<Tracking, String>,
+    /// The warning that the stopped writers wait for a comparison of all keys.
+    long_stop: Option<String>,
     round: Round,
     /// Every older change is copied, except those of resting keys.
     rounds_cover: UnixMs,
@@ -94,6 +101,8 @@ impl<'s, 'o> Session<'s, 'o> {
             writer: None,
             snapshots: None,
             audit: None,
+            tracking: Err(UNTRACKED.to_owned()),
+            long_stop: None,
             round: Round::first(),
             looked_at: Instant::now(),
             late_changes: None,
@@ -137,7 +146,9 @@ impl<'s, 'o> Session<'s, 'o> {
         self.copier.reads_back = matches!(goal, MigrationGoal::Prepare | MigrationGoal::Drain);
         self.copier.from.bytes_per_second =
             if goal == MigrationGoal::Drain { 0 } else { options.bytes_per_second };
-        self.is_proven &= goal == MigrationGoal::Drain;
+        if goal != MigrationGoal::Drain {
+            (self.is_proven, self.tracking) = (false, Err(UNTRACKED.to_owned()));
+        }
         (self.context.progress.warning, self.context.progress.scan_percent) = (None, None);
         match (self.context.work.import, goal) {
             (Some(ending), _) => self.import(ending)?,
@@ -164,9 +175,11 @@ impl<'s, 'o> Session<'s, 'o> {
     }
 
     fn prepare(&mut self) -> Result<(), Halt> {
-        match self.backlog.is_inexact {
-            true => self.evicted_before = self.copier.to.evicted(),
-            false => self.compare(true)?,
+        self.evicted_before = self.copier.to.evicted();
+        if self.audit.is_some() {
+            self.compare_ahead()?;
+        } else if !self.backlog.is_inexact {
+            self.compare(true)?;
         }
         if !self.order().is_cut_over {
             self.await_indexes()?;
@@ -214,9 +227,7 @@ impl<'s, 'o> Session<'s, 'o> {
         loop {
             let counts = has_writers.then(|| self.write_counts()).transpose()?;
             self.settle()?;
-            if self.backlog.is_inexact || !self.is_proven || self.do_counts_differ()? {
-                self.compare(true)?;
-            }
+            self.prove()?;
             if has_writers {
                 thread::sleep(QUIET);
             }
@@ -226,7 +237,8 @@ impl<'s, 'o> Session<'s, 'o> {
             self.context.progress.warning = Some("clients still write".to_owned());
             self.look()?;
         }
-        self.context.progress.warning = self.compare_definitions()?;
+        let warnings = [self.compare_definitions()?, self.long_stop.take()];
+        self.context.progress.warning = warnings.into_iter().flatten().reduce(|a, b| a + "; " + &b);
         // A failover of the receiving side must not lose the last changes.
         for index in 0..self.copier.to.masters.len() {
             while !self.have_replicas_caught_up(index)? {
@@ -234,6 +246,15 @@ impl<'s, 'o> Session<'s, 'o> {
             }
         }
         Ok(self.mark_turn()?)
+    }
+
+    /// Compares the keys for which no earlier comparison counts any longer.
+    fn prove(&mut self) -> Result<(), Halt> {
+        let is_tracked = self.is_proven && self.repair_unnamed()?.is_some();
+        if self.backlog.is_inexact && !is_tracked || !self.is_proven || self.do_counts_differ()? {
+            return self.compare_without_writers().map(drop);
+        }
+        Ok(())
     }
 
     /// Reads the write counts of each master of the source. If an import copies from a replica, its master is read.
@@ -259,10 +280,13 @@ impl<'s, 'o> Session<'s, 'o> {
         if !self.backlog.is_inexact {
             return Ok(true);
         }
-        let first = std::mem::take(&mut self.context.progress.comparison);
-        self.compare(true)?;
-        let second = std::mem::replace(&mut self.context.progress.comparison, first);
-        Ok(second.differing.count == 0 && self.is_quiet()?)
+        let first = self.context.progress.comparison.clone();
+        let differing = match self.repair_unnamed()? {
+            Some(count) if !self.do_counts_differ()? => count,
+            _ => self.compare_without_writers()?,
+        };
+        self.context.progress.comparison = first;
+        Ok(differing == 0 && self.is_quiet()?)
     }
 
     /// Copies the libraries, indexes and aliases to the instance. Returns a warning if an index is left out.
@@ -346,12 +370,13 @@ impl<'s, 'o> Session<'s, 'o> {
                 .map(|it| it.keys.saturating_sub(it.expires))
                 .fold(0, u64::saturating_add)
         };
+        Ok(self.copies_all_keys() && self.copier.from.sum(lasting) != self.copier.to.sum(lasting))
+    }
+
+    fn copies_all_keys(&self) -> bool {
         let options = &self.order().options;
-        let has_all =
-            options.filter.is_all() && !options.skip_unknown_types && self.copier.failed.is_empty();
-        Ok(has_all
-            && self.mirror.is_none()
-            && self.copier.from.sum(lasting) != self.copier.to.sum(lasting))
+        let leaves_keys_out = options.skip_unknown_types || !self.copier.failed.is_empty();
+        options.filter.is_all() && !leaves_keys_out && self.mirror.is_none()
     }
 
     /// Compares all keys. A key that differs is a finding only if no feed names the key, once the feeds have caught up.

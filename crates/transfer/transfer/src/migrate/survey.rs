@@ -223,7 +223,7 @@ fn check_feed(
     }
     survey.plan.events = true;
     let warnings = &mut survey.plan.warnings;
-    warnings.push("keyspace events miss some changes, so the cutover compares all keys while writers are stopped".to_owned());
+    warnings.push("if keyspace events may have missed a change, the cutover compares all keys while writers are stopped".to_owned());
     let setting = master.connection.ask_if_allowed(&["CONFIG", "GET", EVENTS_SETTING])?;
     match setting.unwrap_or_default().get(1).map(String::as_str) {
         None => warnings.push(format!("{EVENTS_SETTING} cannot be read: make sure that it has the letters E and A")),

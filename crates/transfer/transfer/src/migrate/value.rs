@@ -60,6 +60,10 @@ impl Item {
         self.deadline.is_some()
     }
 
+    pub(super) fn has_groups(&self) -> bool {
+        matches!(self.value(), Value::Stream(stream) if stream.groups().next().is_some())
+    }
+
     fn value(&self) -> Value<'_> {
         match &self.contents {
             Contents::Decoded(body) => body.value(),

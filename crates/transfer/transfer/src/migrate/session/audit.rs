@@ -11,6 +11,8 @@ use remote::Info;
 
 use super::Session;
 use crate::migrate::copier::{Copier, Mode};
+use crate::migrate::coverage::Reading;
+use crate::migrate::events::{Events, SURE_EVENTS, successes};
 use crate::migrate::feed::EVENTS_SETTING;
 use crate::migrate::scan::Scan;
 use crate::migrate::side::{Master, Side};
@@ -24,35 +26,6 @@ const SAMPLE_KEY_BYTES_MAX: usize = 4 << 10;
 const REST_FACTOR: u32 = 5;
 /// Events are believed again when no change was missed for this long.
 const SUSPICION: Duration = Duration::from_secs(30);
-/// Commands that always cause an event, each with that event.
-const SURE_EVENTS: [(&str, &str); 9] = [
-    ("setex", "set"),
-    ("mset", "set"),
-    ("incr", "incrby"),
-    ("incrby", "incrby"),
-    ("hset", "hset"),
-    ("hincrby", "hincrby"),
-    ("lpush", "lpush"),
-    ("rpush", "rpush"),
-    ("xadd", "xadd"),
-];
-
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Events {
-    /// Without the events that no client has caused.
-    count: u64,
-    /// A bit for each row of [`SURE_EVENTS`].
-    seen: u16,
-}
-
-impl Events {
-    pub(super) fn add(&mut self, name: &str) {
-        self.count += u64::from(!matches!(name, "expired" | "evicted"));
-        for (row, (_, event)) in SURE_EVENTS.iter().enumerate() {
-            self.seen |= u16::from(*event == name) << row;
-        }
-    }
-}
 
 /// The counters of a master.
 #[derive(Debug)]
@@ -78,27 +51,24 @@ impl Counters {
         side.masters.iter_mut().zip(events).map(read).collect()
     }
 
-    fn successes(&self, command: &str) -> u64 {
-        let counts = self.statistics.field(&format!("cmdstat_{command}")).unwrap_or_default();
-        let count = |name| Info::part(counts, name).and_then(|it| it.parse().ok()).unwrap_or(0u64);
-        count("calls").saturating_sub(count("failed_calls"))
-    }
-
     /// Whether the master has changed keys since `former` without an event. All events of that time have come.
     fn show_missed_change(&self, former: &Counters, events: Events) -> bool {
         // Reading and acknowledging in a group count as changes, and cause no event.
-        let has_excuse = events.count > 0 && self.successes("xreadgroup") > 0;
+        let has_excuse = events.count > 0 && successes(&self.statistics, "xreadgroup") > 0;
         let has_changed = self.keys > former.keys || self.changes > former.changes && !has_excuse;
-        let mut unseen =
-            SURE_EVENTS.iter().enumerate().filter(|(row, _)| events.seen >> row & 1 == 0);
+        let mut unseen = SURE_EVENTS.iter().zip(events.sure).filter(|(_, count)| *count == 0);
         has_changed && events.count == former.events
-            || unseen.any(|(_, (command, _))| self.successes(command) > former.successes(command))
+            || unseen.any(|((_, commands), _)| {
+                successes(&self.statistics, commands) > successes(&former.statistics, commands)
+            })
     }
 }
 
 #[derive(Debug)]
 pub(super) struct Audit {
-    events: Vec<Events>,
+    pub(super) events: Vec<Events>,
+    /// Taken before the feeds began.
+    pub(super) first_readings: Vec<Reading>,
     counters: Vec<Counters>,
     /// No change before this time is missing.
     proven_until: UnixMs,
@@ -111,23 +81,19 @@ pub(super) struct Audit {
 }
 
 impl Audit {
-    pub(super) fn new(side: &mut Side) -> Result<Audit, String> {
+    pub(super) fn new(side: &mut Side, first_readings: Vec<Reading>) -> Result<Audit, String> {
         let events = vec![Events::default(); side.masters.len()];
         Ok(Audit {
             proven_until: unix_ms(),
             counters: Counters::of_side(side, &events)?,
             events,
+            first_readings,
             missed_at: None,
             running_scan: None,
             next_scan: Instant::now(),
             audited_at: Instant::now(),
             sample: None,
         })
-    }
-
-    pub(super) fn count_events(&mut self, master: usize, new: Events) {
-        self.events[master].count += new.count;
-        self.events[master].seen |= new.seen;
     }
 
     /// `None`: the events are believed.

@@ -69,6 +69,7 @@ impl Session<'_, '_> {
         (mode, begun): (Mode, Instant),
         compared: &mut Compared,
     ) -> Result<(), String> {
+        self.tracking.iter_mut().for_each(|tracking| tracking.note_streams(db, &originals));
         if mode == Mode::Compare {
             let is_changing =
                 |it: &mut Original<'_>| it.has_changed || self.backlog.has(db, it.sized.key);

@@ -9,9 +9,9 @@ use base::clock::unix_ms;
 use wire::resp::response::Response;
 
 use super::Session;
-use super::audit::Events;
 use crate::migrate::backlog::Position;
 use crate::migrate::copier::{Copier, Mode};
+use crate::migrate::events::Events;
 use crate::migrate::feed::Feed;
 use crate::migrate::replay::Replay;
 use crate::migrate::scan::{BATCH_KEYS, Scan};
@@ -47,7 +47,10 @@ impl Session<'_, '_> {
             if self.step()? {
                 continue;
             }
-            self.audit_events()?;
+            // The audit may begin a scan, for which stopped writers would wait.
+            if self.tracking.is_err() {
+                self.audit_events()?;
+            }
             if self.mirror.is_some() && measured_at != self.looked_at {
                 self.measure_source()?;
                 measured_at = self.looked_at;
@@ -179,7 +182,7 @@ impl Session<'_, '_> {
             }
         }
         replay.finish()?;
-        self.audit.iter_mut().for_each(|audit| audit.count_events(index, events));
+        self.audit.iter_mut().for_each(|audit| audit.events[index].merge(events));
         self.backlog.positions[index].clone_from(&self.feeds[index].position);
         let mut feeds = self.feeds.iter().zip(&self.replayer.origins);
         self.backlog.is_current = feeds.all(|(feed, it)| feed.position.offset >= it.replays_after);

@@ -14,6 +14,7 @@ use crate::migrate::Halt;
 use crate::migrate::backlog::Backlog;
 use crate::migrate::context::Context;
 use crate::migrate::copier::Copier;
+use crate::migrate::coverage::Reading;
 use crate::migrate::feed::{Feed, Start};
 use crate::migrate::method::why_no_snapshot;
 use crate::migrate::replay::{Origin, Replayer};
@@ -66,6 +67,8 @@ pub(super) fn open<'s, 'o>(
         false => server.connect(&layout.masters[index].0),
     };
     from.has_offsets = !order.options.events || order.is_cut_over;
+    let readings = from.masters.iter_mut().filter(|_| !from.has_offsets).map(Reading::take);
+    let readings = readings.collect::<Result<_, _>>()?;
     let (feeds, snapshots) = start_feeds(&context.work, backlog, (&mut from, &mut to), &connect)?;
     from.refresh()?;
     backlog.acquaintance.remember(&from, &to);
@@ -82,7 +85,7 @@ pub(super) fn open<'s, 'o>(
     if !order.is_cut_over {
         context.copy_definitions(&mut from, &mut to)?;
     }
-    let audit = (!from.has_offsets).then(|| Audit::new(&mut from)).transpose()?;
+    let audit = (!from.has_offsets).then(|| Audit::new(&mut from, readings)).transpose()?;
     let mut copier = Copier::new(from, to, !order.is_cut_over);
     // A process on another host does not know which types were left out, so it spares both.
     copier.gates =

@@ -1,5 +1,6 @@
 //! `pollux migrate` with real servers of Redis.
 
+mod events;
 mod files;
 mod guest;
 mod imports;
