@@ -1,7 +1,7 @@
-//! What all requests to the data browser share: open links, rate limits, and cached key counts.
+//! What all requests to the data browser share: open links, rate limits, cached key counts, and subscriptions.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::ApiError;
@@ -15,6 +15,7 @@ use trust::Credentials;
 use crate::pace::Pace;
 use crate::pool::Pool;
 use crate::server::ConfigServer;
+use crate::subscriptions::Subscriptions;
 
 /// How long the key count of a database is cached.
 const TOTAL_KEPT: Duration = Duration::from_secs(30);
@@ -28,6 +29,7 @@ pub struct Browser {
     paces: Mutex<HashMap<String, Arc<Pace>>>,
     /// The number of keys by instance and database, with the time of the count.
     totals: Mutex<HashMap<(String, u16), (Instant, u64)>>,
+    subscriptions: Mutex<Subscriptions>,
 }
 
 impl Browser {
@@ -46,7 +48,7 @@ impl Browser {
             credentials,
         });
         let (paces, totals) = (Mutex::default(), Mutex::default());
-        Arc::new(Browser { server, pool, paces, totals })
+        Arc::new(Browser { server, pool, paces, totals, subscriptions: Mutex::default() })
     }
 
     /// Runs `look` on the leader's view of the cluster. Fails if this config server does not lead.
@@ -63,6 +65,10 @@ impl Browser {
     pub(crate) fn pace(&self, instance: &str) -> Arc<Pace> {
         let mut paces = self.paces.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(paces.entry(instance.to_owned()).or_default())
+    }
+
+    pub(crate) fn subscriptions(&self) -> MutexGuard<'_, Subscriptions> {
+        self.subscriptions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn total(&self, instance: &str, db: u16) -> Option<u64> {

@@ -6,6 +6,7 @@
 //!                        v
 //!                      client -> target: which node --> pace --> pool ---POLLUX HELLO, CLIENT--> nodes
 //!                        ^-------- MOVED, another master --------'
+//!   REST handlers  --> subscriptions: links of their own, which stay open
 //! ```
 //!
 //! Invariants
@@ -31,6 +32,7 @@ mod rights;
 mod sample;
 mod server;
 mod slots;
+mod subscriptions;
 mod target;
 mod value;
 mod workload;
@@ -48,5 +50,6 @@ pub use report::{clients, close_client, slow_commands};
 pub use sample::sample_collections;
 pub use server::ConfigServer;
 pub use slots::large_slots;
+pub use subscriptions::{Subscriber, messages, subscribe, unsubscribe};
 pub use value::{Part, page};
 pub use workload::{add_activity, add_filters};

@@ -86,6 +86,8 @@ pub(crate) struct Link {
     client: Client,
     /// The selected database.
     db: u16,
+    /// The bytes of a truncated push that have yet to be read and dropped.
+    unread: u64,
 }
 
 impl Link {
@@ -105,7 +107,7 @@ impl Link {
             DialError::Tls(_) | DialError::Refused(_) => LinkError::Refused(error.to_string()),
             DialError::OtherNode { .. } => LinkError::Unreachable(error.to_string()),
         })?;
-        let mut link = Link { stream, client: Client::default(), db: 0 };
+        let mut link = Link { stream, client: Client::default(), db: 0, unread: 0 };
         link.become_client().await?;
         Ok(link)
     }
@@ -156,6 +158,52 @@ impl Link {
             self.db = db;
         }
         self.exchange(batch, bytes_max).await.map_err(lost)
+    }
+
+    /// Sends a batch on a subscribed link. [`Link::next_push`] reads the replies.
+    pub(crate) async fn write(&mut self, batch: &Batch) -> Result<(), LinkError> {
+        let written = async {
+            self.stream.write_all(&batch.bytes).await?;
+            self.stream.flush().await
+        };
+        written.await.map_err(|error| LinkError::Lost(trust::why_failed(&error)))
+    }
+
+    /// Waits for the next push or reply. If the last element of a push is longer than `bytes_max`, that element is
+    /// truncated, and the link stays usable. A caller may cancel the wait, and call again.
+    pub(crate) async fn next_push(&mut self, bytes_max: usize) -> io::Result<Response> {
+        self.client.limits = ResponseLimits { bytes_max, depth_max: DEPTH_MAX };
+        loop {
+            if self.unread > 0 {
+                let input = self.client.input();
+                let count = usize::try_from(self.unread).unwrap_or(usize::MAX).min(input.len());
+                input.drain(..count);
+                self.unread -= count as u64;
+            }
+            match self.client.next_reply() {
+                Ok(Some(push)) => return Ok(push),
+                Err(ResponseError::TooLarge(_)) if self.client.input().len() >= bytes_max => {
+                    return self.truncate_push(bytes_max);
+                }
+                Ok(None) | Err(ResponseError::TooLarge(_)) => self.fill(bytes_max).await?,
+                Err(error) => return Err(io::Error::other(error)),
+            }
+        }
+    }
+
+    /// Decodes the first `bytes_max` bytes of the input, and arranges that the whole push is dropped.
+    fn truncate_push(&mut self, bytes_max: usize) -> io::Result<Response> {
+        let limits = self.client.limits;
+        let push = decode_beginning(&self.client.input()[..bytes_max], &limits);
+        let push = push.map_err(io::Error::other)?;
+        if let Response::Push(items) = &push
+            && let Some(Response::Array(parts)) = items.last()
+            && let [_, Response::Cut(missing)] = parts.as_slice()
+        {
+            self.unread = (bytes_max + b"\r\n".len()) as u64 + missing;
+            return Ok(push);
+        }
+        Err(io::Error::other("the end of a long push is unknown"))
     }
 
     async fn exchange(&mut self, batch: &Batch, bytes_max: usize) -> io::Result<Answers> {

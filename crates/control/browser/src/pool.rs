@@ -47,6 +47,11 @@ impl Pool {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Opens a link that the pool does not keep.
+    pub(crate) async fn open(&self, target: &Target) -> Result<Link, LinkError> {
+        Link::open(&self.identity, target).await
+    }
+
     /// Sends a batch to a node, on an idle link if there is one.
     pub(crate) async fn send(
         self: &Arc<Pool>,
@@ -57,7 +62,7 @@ impl Pool {
     ) -> Result<Answers, LinkError> {
         let mut link = match self.take(target) {
             Some(link) => link,
-            None => Link::open(&self.identity, target).await?,
+            None => self.open(target).await?,
         };
         let answered = timeout(patience, link.send(db, batch, bytes_max)).await;
         let answers = answered.map_err(|_| LinkError::Silent(patience))??;

@@ -26,8 +26,7 @@ pub(crate) enum Right {
 const CONNECTION: &str =
     "it is about the connection, which is shared here. Connect to the endpoint with redis-cli";
 const DATABASE: &str = "the database is chosen beside the command (`db`)";
-const MESSAGES: &str =
-    "messages need a connection that stays open. Connect to the endpoint with redis-cli";
+const MESSAGES: &str = "messages need a connection that stays open. Use the page Pub/Sub, or redis-cli at the endpoint";
 const MONITOR: &str =
     "it costs every client, and never ends. See the slow log, or `pollux instance hotkeys NAME`";
 const TRANSACTION: &str =

@@ -1,4 +1,4 @@
-//! Looking at data: keys by pattern, values page by page, commands.
+//! Looking at data: keys by pattern, values page by page, commands, Pub/Sub messages.
 //!
 //! Keys in a URL are percent-encoded bytes (`?key=a%00b`); in JSON they are [`Bytes`].
 
@@ -323,6 +323,65 @@ fn colon() -> String {
 
 fn one() -> u8 {
     1
+}
+
+/// Body of `POST /v1/instances/{name}/subscriptions`: 1 to 32 names of at most 1024 bytes each.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewSubscription {
+    /// As in SUBSCRIBE.
+    #[serde(default)]
+    pub channels: Vec<Bytes>,
+    /// As in PSUBSCRIBE.
+    #[serde(default)]
+    pub patterns: Vec<Bytes>,
+}
+
+/// A subscription that the leader holds for the caller. The subscription ends after 90 s without a request for its
+/// messages, and when the leader changes. Requests then get 404.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Subscription {
+    pub id: String,
+}
+
+/// `GET /v1/instances/{name}/subscriptions/{id}?after=CURSOR`. The leader keeps the newest 1000 entries, up to 1 MiB.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct MessagePage {
+    /// The oldest entry comes first.
+    pub entries: Vec<SubscriptionEntry>,
+    /// The value of `after` for the next request.
+    pub cursor: u64,
+    /// How many entries between `after` and this page are no longer kept.
+    pub dropped: u64,
+    /// False during a gap.
+    pub connected: bool,
+}
+
+/// A message, or a place where messages may be missing.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum SubscriptionEntry {
+    Message(ChannelMessage),
+    /// The subscription was interrupted, for example by a failover.
+    Gap {
+        at_ms: u64,
+        reason: String,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ChannelMessage {
+    /// When the config server received the message.
+    pub at_ms: u64,
+    /// The first 4 KiB of the channel's name.
+    pub channel: Bytes,
+    /// The pattern that matched. A message comes once for each matching channel and pattern.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pattern: Option<Bytes>,
+    /// The first 4 KiB of the message.
+    pub payload: Bytes,
+    /// The length of the whole message.
+    pub payload_bytes: u64,
 }
 
 #[cfg(test)]

@@ -1,14 +1,15 @@
-//! Keys and values of instances, for people.
+//! Keys, values and Pub/Sub messages of instances, for users.
 
 use api::{
     ApiError, AuditEntry, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest,
-    DeleteKeys, ErrorCode, FindPrefixes, KeyPage, OperationKind, SlowCommand, ValuePage, routes,
+    DeleteKeys, ErrorCode, FindPrefixes, KeyPage, MessagePage, NewSubscription, OperationKind,
+    SlowCommand, Subscription, ValuePage, routes,
 };
 use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::{Extension, Json};
-use browser::{InstanceClient, Part, RequestKind, Search, TypedCommand};
+use browser::{InstanceClient, Part, RequestKind, Search, Subscriber, TypedCommand};
 
 use super::app::App;
 use super::failure::{Failure, parse};
@@ -33,6 +34,9 @@ pub(super) fn routes(table: Table) -> Table {
         .add(routes::CLIENTS, clients)
         .add(routes::CLOSE_CLIENT, close)
         .add(routes::PREFIXES, prefixes)
+        .add(routes::SUBSCRIBE, subscribe)
+        .add(routes::MESSAGES, messages)
+        .add(routes::UNSUBSCRIBE, unsubscribe)
 }
 
 /// An audit entry that names only the caller and the instance.
@@ -218,4 +222,35 @@ async fn close(
     let client = InstanceClient::begin(&app.browser, &name, RequestKind::Read).await?;
     browser::close_client(&client, &request).await?;
     Ok(Json(()))
+}
+
+async fn subscribe(
+    State(app): State<App>,
+    Path(instance): Path<String>,
+    Extension(actor): Extension<Actor>,
+    body: Bytes,
+) -> Result<Json<Subscription>, Failure> {
+    let request: NewSubscription = parse(&body)?;
+    let subscriber = Subscriber { who: actor.who, instance };
+    Ok(Json(browser::subscribe(&app.browser, subscriber, &request).await?))
+}
+
+async fn messages(
+    State(app): State<App>,
+    Path((instance, id)): Path<(String, String)>,
+    Extension(actor): Extension<Actor>,
+    RawQuery(query): RawQuery,
+) -> Result<Json<MessagePage>, Failure> {
+    let after = Query::parse(query.as_deref())?.only(&["after"])?.value("after", 0)?;
+    let subscriber = Subscriber { who: actor.who, instance };
+    Ok(Json(browser::messages(&app.browser, &subscriber, &id, after)?))
+}
+
+async fn unsubscribe(
+    State(app): State<App>,
+    Path((instance, id)): Path<(String, String)>,
+    Extension(actor): Extension<Actor>,
+) -> Result<Json<()>, Failure> {
+    let subscriber = Subscriber { who: actor.who, instance };
+    Ok(Json(browser::unsubscribe(&app.browser, &subscriber, &id)?))
 }

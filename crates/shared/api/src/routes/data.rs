@@ -1,10 +1,11 @@
 //! Routes that look at or change the keys and clients of an instance.
 
-use super::declaration::{Call, DATA_OPERATOR, DATA_VIEWER, OPERATOR, VIEWER, get, post};
+use super::declaration::{Call, DATA_OPERATOR, DATA_VIEWER, OPERATOR, VIEWER, delete, get, post};
 use super::query;
 use crate::{
     BigKeys, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest, DeleteKeys,
-    FindPrefixes, HotKeys, JobStatus, KeyPage, SlowCommand, ValuePage,
+    FindPrefixes, HotKeys, JobStatus, KeyPage, MessagePage, NewSubscription, SlowCommand,
+    Subscription, ValuePage,
 };
 
 pub const HOT_KEYS: Call<(), HotKeys> =
@@ -49,4 +50,13 @@ pub const CLOSE_CLIENT: Call<CloseClient, ()> =
     post("/v1/instances/{name}/clients/close", OPERATOR, "Close the connection of a client");
 pub const PREFIXES: Call<FindPrefixes, JobStatus> =
     post("/v1/instances/{name}/prefixes", DATA_VIEWER, "Estimate the memory of keys by prefix")
+        .read_only();
+pub const SUBSCRIBE: Call<NewSubscription, Subscription> =
+    post("/v1/instances/{name}/subscriptions", DATA_VIEWER, "Subscribe to channels and patterns")
+        .read_only();
+pub const MESSAGES: Call<(), MessagePage> =
+    get("/v1/instances/{name}/subscriptions/{id}", DATA_VIEWER, "The messages of a subscription")
+        .query(&[query::AFTER]);
+pub const UNSUBSCRIBE: Call<(), ()> =
+    delete("/v1/instances/{name}/subscriptions/{id}", DATA_VIEWER, "End a subscription")
         .read_only();

@@ -61,6 +61,8 @@ fn check(site: &Site, client: &mut Client) {
     several_keys_are_one_command(&rest);
     a_viewer_changes_nothing(&rest);
     nodes_tell_of_their_clients(&rest);
+    messages_arrive_once(&rest, client);
+    subscriptions_are_private_and_bounded(&rest);
     prefixes_are_estimated(&rest);
     keys_are_removed_and_come_back(site, &rest, client);
 }
@@ -287,6 +289,69 @@ fn nodes_tell_of_their_clients(rest: &Rest) {
     let path = format!("{API}/clients/close");
     assert_eq!(rest.post(&path, &close).refused(), (404, "not-found".to_owned()));
     assert!(rest.get(&format!("{API}/slowlog?limit=5")).good().as_array().unwrap().len() <= 5);
+}
+
+/// Returns the path of the new subscription.
+fn subscribe(rest: &Rest, names: &Value) -> String {
+    let made = rest.post(&format!("{API}/subscriptions"), names).good();
+    format!("{API}/subscriptions/{}", made["id"].as_str().unwrap())
+}
+
+/// Waits for the first `count` entries of a subscription, which must all be messages.
+fn messages(rest: &Rest, path: &str, count: usize) -> Vec<Value> {
+    let (mut found, mut after) = (Vec::new(), json!(0));
+    until("the messages", || {
+        let page = rest.get(&format!("{path}?after={after}")).good();
+        assert_eq!(page["dropped"], 0);
+        found.extend(page["entries"].as_array().unwrap().iter().cloned());
+        after = page["cursor"].clone();
+        found.len() >= count
+    });
+    let message = |entry: &Value| entry.get("message").expect("no gap").clone();
+    found.iter().map(message).collect()
+}
+
+fn messages_arrive_once(rest: &Rest, client: &mut Client) {
+    let path = subscribe(rest, &json!({"channels": [{"text": "blob"}]}));
+    client.call(&[b"PUBLISH", b"blob", &vec![b'x'; BLOB]]).unwrap();
+    client.call(&[b"PUBLISH", b"blob", b"\xff"]).unwrap();
+    let [long, binary] = &messages(rest, &path, 2)[..] else { panic!("two messages") };
+    assert_eq!(long["payload"], json!({"text": "x".repeat(4096)}));
+    assert_eq!(long["payload_bytes"], BLOB);
+    assert_eq!(binary["payload"], json!({"base64": "/w=="}));
+
+    // Keyspace events come from each shard, and published messages come from only one shard.
+    assert_eq!(client.say("CONFIG SET notify-keyspace-events K$"), Response::Simple("OK".into()));
+    let path = subscribe(rest, &json!({"patterns": [{"text": "*"}]}));
+    let mut expected = Vec::new();
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        client.say(&format!("PUBLISH {name} hello"));
+        client.say(&format!("SET {name} 1"));
+        expected.extend([name.to_owned(), format!("__keyspace@0__:{name}")]);
+    }
+    let found = messages(rest, &path, expected.len());
+    let mut found: Vec<&str> =
+        found.iter().map(|message| message["channel"]["text"].as_str().unwrap()).collect();
+    found.sort_unstable();
+    expected.sort_unstable();
+    assert_eq!(found, expected);
+    client.call(&[b"CONFIG", b"SET", b"notify-keyspace-events", b""]).unwrap();
+}
+
+fn subscriptions_are_private_and_bounded(rest: &Rest) {
+    let viewer = |name: &str, sees_data: bool| {
+        let wanted =
+            json!({"name": name, "role": "viewer", "sees_data": sees_data, "seconds": 600});
+        let token = rest.post("/v1/tokens", &wanted).good();
+        rest.by(&format!("authorization: Bearer {}", token["token"].as_str().unwrap()))
+    };
+    let (all, names) = (format!("{API}/subscriptions"), json!({"channels": [{"text": "a"}]}));
+    assert_eq!(viewer("no-data", false).post(&all, &names).status, 403);
+    let owner = viewer("subscriber", true);
+    assert_eq!(owner.post(&all, &json!({})).status, 400);
+    let paths: Vec<String> = (0..8).map(|_| subscribe(&owner, &names)).collect();
+    assert_eq!(owner.post(&all, &names).refused(), (409, "conflict".to_owned()));
+    assert_eq!((owner.get(&paths[0]).status, rest.get(&paths[0]).status), (200, 404));
 }
 
 fn prefixes_are_estimated(rest: &Rest) {
