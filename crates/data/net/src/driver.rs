@@ -4,6 +4,7 @@
 mod blocking;
 mod deadlines;
 mod handover;
+mod listening;
 mod newcomers;
 mod outbound;
 mod pacing;
@@ -14,9 +15,8 @@ mod threads;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::os::fd::AsRawFd as _;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustls::pki_types::CertificateDer;
@@ -29,7 +29,7 @@ use crate::certificate::CertificateInfo;
 use crate::connection::{Connection, INPUT_AHEAD_MAX, Reception};
 use crate::connector::{Stream, TlsStream};
 use crate::encrypted::Encrypted;
-use crate::listener::{self, Bound, Listener, ListenerId, TcpOptions};
+use crate::listener::{self, Listener, ListenerId, TcpOptions};
 use crate::output::{Output, allocated};
 use crate::poll::{Poll, Ready, Wake};
 use crate::socket::Socket;
@@ -133,6 +133,8 @@ pub struct Driver {
     is_awaited: bool,
     listeners: Vec<Listener>,
     listeners_opened: u32,
+    /// For listeners that offer TLS.
+    offered_tls: Option<TlsAcceptor>,
     newcomers: Newcomers,
     refusing: Refusing,
     blocking: Blocking,
@@ -180,6 +182,7 @@ impl Driver {
             is_awaited: false,
             listeners: Vec::new(),
             listeners_opened: 0,
+            offered_tls: None,
             newcomers: Newcomers::default(),
             refusing: Refusing::default(),
             blocking: Blocking::default(),
@@ -210,80 +213,6 @@ impl Driver {
     /// Reports each input of a socket that has left this driver as [`Event::Woken`].
     pub fn wake_on_input(&self, socket: &TcpStream) -> io::Result<()> {
         self.poll.add_waker(socket.as_raw_fd())
-    }
-
-    // --- listeners
-
-    /// Accepts connections at `address` from the next `wait` on.
-    pub fn listen(&mut self, address: SocketAddr, options: &TcpOptions) -> io::Result<ListenerId> {
-        let socket = listener::open(address, options)?;
-        self.add_listener(socket, options, None)
-    }
-
-    /// As [`Driver::listen`], for connections that are encrypted.
-    pub fn listen_tls(
-        &mut self,
-        address: SocketAddr,
-        options: &TcpOptions,
-        acceptor: TlsAcceptor,
-    ) -> io::Result<ListenerId> {
-        let socket = listener::open(address, options)?;
-        self.add_listener(socket, options, Some(acceptor))
-    }
-
-    /// Has the listeners for TLS use this acceptor for later connections.
-    pub fn set_tls(&mut self, acceptor: &TlsAcceptor) {
-        for tls in self.listeners.iter_mut().filter_map(|listener| listener.tls.as_mut()) {
-            *tls = acceptor.clone();
-        }
-    }
-
-    /// Accepts connections at a path of the file system, which gets the permission bits `mode` if not 0. The path is
-    /// removed when the listener goes.
-    ///
-    /// # Errors
-    /// `AddrInUse` when somebody listens there, or the path is no socket.
-    pub fn listen_unix(
-        &mut self,
-        path: &Path,
-        mode: u32,
-        options: &TcpOptions,
-    ) -> io::Result<ListenerId> {
-        let socket = listener::open_unix(path, mode, options)?;
-        self.add_listener(socket, options, None)
-    }
-
-    fn add_listener(
-        &mut self,
-        mut socket: Bound,
-        options: &TcpOptions,
-        tls: Option<TlsAcceptor>,
-    ) -> io::Result<ListenerId> {
-        let id = ListenerId(self.listeners_opened);
-        self.poll.add_source(socket.source(), LISTENER_BIT | id.0 as usize)?;
-        self.listeners_opened += 1;
-        self.listeners.push(Listener::new(id, socket, options, tls));
-        Ok(id)
-    }
-
-    /// Stops accepting there and frees the address; accepted connections live on.
-    pub fn unlisten(&mut self, id: ListenerId) {
-        if let Some(at) = self.listeners.iter().position(|listener| listener.id == id) {
-            let mut listener = self.listeners.swap_remove(at);
-            // Failing means that epoll does not know the socket, which is what is wanted.
-            let _ = self.poll.remove(listener.socket.source());
-        }
-    }
-
-    /// Idle time after which peers of later connections are probed; zero: never.
-    pub fn set_keepalive(&mut self, keepalive: Duration) {
-        self.listeners.iter().for_each(|listener| listener.set_keepalive(keepalive));
-    }
-
-    /// The bound address, with the port that the system chose if 0 was asked for.
-    pub fn local_address(&self, id: ListenerId) -> Option<SocketAddr> {
-        let listener = self.listeners.iter().find(|listener| listener.id == id)?;
-        listener.local_address().ok()?.ip()
     }
 
     // --- connections
@@ -335,7 +264,7 @@ impl Driver {
     /// The certificates of the listeners for TLS, each with its role: `server`, `client` or `ca`.
     pub fn tls_certificates(&self) -> &[(&'static str, CertificateInfo)] {
         let acceptor = self.listeners.iter().find_map(|listener| listener.tls.as_ref());
-        acceptor.map_or(&[], |acceptor| &acceptor.certificates)
+        acceptor.or(self.offered_tls.as_ref()).map_or(&[], |acceptor| &acceptor.certificates)
     }
 
     pub fn is_open(&self, token: Token) -> bool {

@@ -12,6 +12,7 @@
 //! between socket and buffers, and nothing else about it differs.
 //!
 //! Listeners for clients ask an [`Admission`] first. A refused connection costs two system calls; in a flood the system drops it.
+//! They also take clients that a relay on another host has accepted ([`Inlet`]).
 //!
 //! Epoll or io_uring moves the bytes ([`Backend`]); nothing else about a driver depends on which.
 //!
@@ -38,8 +39,10 @@ mod encrypted;
 mod filter;
 mod gather;
 mod halves;
+mod inlet;
 mod key;
 mod listener;
+mod lobby;
 mod output;
 mod pace;
 mod passing;
@@ -59,6 +62,7 @@ pub use driver::{
     thread_buffer_bytes,
 };
 pub use halves::{ReadHalf, WriteHalf};
+pub use inlet::{Inlet, RelayedClient};
 pub use key::Password;
 pub use listener::{ListenerId, TcpOptions};
 pub use output::Output;

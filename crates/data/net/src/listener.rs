@@ -3,6 +3,7 @@
 use std::fs::{self, Permissions};
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -14,6 +15,8 @@ use socket2::{Domain, Protocol, SockRef, TcpKeepalive, Type};
 
 use crate::address::Address;
 use crate::filter;
+use crate::lobby::{Arrival, Lobby, Waiting};
+use crate::passing::is_of_same_user;
 use crate::socket::Socket;
 use crate::tls::TlsAcceptor;
 
@@ -34,6 +37,11 @@ pub struct TcpOptions {
     pub shares_address: bool,
     /// Takes those only who are admitted: see [`Driver::set_admission`](crate::Driver::set_admission).
     pub is_guarded: bool,
+    /// Also takes the clients that relays pass on: see [`Inlet`](crate::Inlet).
+    pub has_inlet: bool,
+    /// A listener without TLS also takes clients with TLS, while the driver has [an acceptor](crate::Driver::set_tls).
+    /// A client is then accepted only when it has sent something.
+    pub offers_tls: bool,
 }
 
 impl Default for TcpOptions {
@@ -44,6 +52,8 @@ impl Default for TcpOptions {
             without_address: false,
             shares_address: false,
             is_guarded: false,
+            has_inlet: false,
+            offers_tls: false,
         }
     }
 }
@@ -52,6 +62,8 @@ impl Default for TcpOptions {
 pub(crate) enum Bound {
     Tcp(mio::net::TcpListener),
     Unix(mio::net::UnixListener, Arc<Path>),
+    /// The inlet of another listener.
+    Inlet(mio::net::UnixListener, ListenerId),
 }
 
 #[derive(Debug)]
@@ -66,6 +78,9 @@ pub(crate) struct Listener {
     /// It could not accept, which was told, and has not accepted since.
     pub(crate) has_failed: bool,
     filter: Filter,
+    keepalive: Duration,
+    /// Only for an inlet, and for a listener that offers TLS.
+    pub(crate) lobby: Option<Lobby>,
 }
 
 /// Whether the system drops attempts to connect; see [`filter`].
@@ -86,16 +101,33 @@ impl Listener {
         tls: Option<TlsAcceptor>,
     ) -> Listener {
         let TcpOptions { keepalive, is_guarded, .. } = *options;
-        let filter = Filter::Never;
-        let listener =
-            Listener { id, socket, tls, is_guarded, retry_at: None, has_failed: false, filter };
+        let mut listener = Listener {
+            id,
+            socket,
+            tls,
+            is_guarded,
+            retry_at: None,
+            has_failed: false,
+            filter: Filter::Never,
+            keepalive,
+            lobby: None,
+        };
         listener.set_keepalive(keepalive);
         listener
     }
 
+    /// The name by which the owner of the driver knows this listener. An inlet has the name of its listener.
+    pub(crate) fn name(&self) -> ListenerId {
+        match self.socket {
+            Bound::Inlet(_, listener) => listener,
+            Bound::Tcp(_) | Bound::Unix(..) => self.id,
+        }
+    }
+
     /// Sets up the sockets that it accepts from now on: they have the options of the listening one (Linux copies all of them), which saves
     /// five system calls for each. Options that the system refuses are no reason to serve nobody.
-    pub(crate) fn set_keepalive(&self, keepalive: Duration) {
+    pub(crate) fn set_keepalive(&mut self, keepalive: Duration) {
+        self.keepalive = keepalive;
         if let Bound::Tcp(socket) = &self.socket {
             let _ = set_up(&SockRef::from(socket), keepalive);
         }
@@ -135,8 +167,13 @@ impl Listener {
         drops.wrapping_sub(std::mem::replace(before, drops)).into()
     }
 
-    /// The next connection of the queue.
-    pub(crate) fn accept(&self) -> io::Result<(Socket, Address)> {
+    /// Takes the next connection of the lobby or the queue. `None`: the connection of the queue has not become a client yet.
+    /// `has_acceptor`: the driver could serve a client that begins with TLS.
+    pub(crate) fn accept(&mut self, has_acceptor: bool) -> io::Result<Option<Arrival>> {
+        if let Some(arrival) = self.lobby.as_mut().and_then(Lobby::next) {
+            let _ = set_up(&SockRef::from(&arrival.socket), self.keepalive);
+            return Ok(Some(arrival));
+        }
         match &self.socket {
             Bound::Tcp(socket) => {
                 let (socket, peer) = socket.accept()?;
@@ -144,19 +181,32 @@ impl Listener {
                     // An inherited filter does no harm, but keeps its memory for as long as the connection lasts.
                     let _ = SockRef::from(&socket).detach_filter();
                 }
-                Ok((Socket::Tcp(socket), Address::Ip(peer)))
+                match self.lobby.as_mut().filter(|_| has_acceptor) {
+                    Some(lobby) => lobby.enter(Waiting::Client(socket, peer)).map(|()| None),
+                    None => Ok(Some(Arrival::new(Socket::Tcp(socket), Address::Ip(peer)))),
+                }
             }
             Bound::Unix(socket, path) => {
                 let (socket, _) = socket.accept()?;
-                Ok((Socket::Unix(socket), Address::Unix(Arc::clone(path))))
+                Ok(Some(Arrival::new(Socket::Unix(socket), Address::Unix(Arc::clone(path)))))
+            }
+            Bound::Inlet(socket, _) => {
+                let (agent, _) = socket.accept()?;
+                if let Some(lobby) = &mut self.lobby
+                    && is_of_same_user(agent.as_fd())?
+                {
+                    lobby.enter(Waiting::Agent(agent))?;
+                }
+                Ok(None)
             }
         }
     }
 
-    pub(crate) fn local_address(&self) -> io::Result<Address> {
+    /// `None`: this is no TCP socket.
+    pub(crate) fn local_address(&self) -> Option<SocketAddr> {
         match &self.socket {
-            Bound::Tcp(socket) => socket.local_addr().map(Address::Ip),
-            Bound::Unix(_, path) => Ok(Address::Unix(Arc::clone(path))),
+            Bound::Tcp(socket) => socket.local_addr().ok(),
+            Bound::Unix(..) | Bound::Inlet(..) => None,
         }
     }
 }
@@ -176,7 +226,7 @@ impl Bound {
     pub(crate) fn source(&mut self) -> &mut dyn mio::event::Source {
         match self {
             Bound::Tcp(socket) => socket,
-            Bound::Unix(socket, _) => socket,
+            Bound::Unix(socket, _) | Bound::Inlet(socket, _) => socket,
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use std::io::{self, IoSlice, IoSliceMut, Read as _, Write as _};
 use std::mem::MaybeUninit;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::Duration;
@@ -50,8 +50,7 @@ impl PassingStream {
     }
 
     fn of_same_user(stream: UnixStream) -> io::Result<Option<PassingStream>> {
-        let user = rustix::net::sockopt::socket_peercred(&stream)?.uid;
-        Ok((user == rustix::process::geteuid()).then_some(PassingStream(stream)))
+        Ok(is_of_same_user(stream.as_fd())?.then_some(PassingStream(stream)))
     }
 
     /// Bounds each later read.
@@ -60,28 +59,24 @@ impl PassingStream {
     }
 
     pub fn send_socket(&self, socket: BorrowedFd<'_>) -> io::Result<()> {
+        // A descriptor travels with at least one byte.
+        self.send_with_socket(b"s", socket)
+    }
+
+    /// Sends a short message, which arrives in one piece.
+    pub(crate) fn send_with_socket(&self, bytes: &[u8], socket: BorrowedFd<'_>) -> io::Result<()> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         let descriptors = [socket];
         control.push(SendAncillaryMessage::ScmRights(&descriptors));
-        // A descriptor travels with at least one byte.
-        let byte = [IoSlice::new(b"s")];
-        retry_on_intr(|| sendmsg(&self.0, &byte, &mut control, SendFlags::NOSIGNAL))?;
+        let bytes = [IoSlice::new(bytes)];
+        retry_on_intr(|| sendmsg(&self.0, &bytes, &mut control, SendFlags::NOSIGNAL))?;
         Ok(())
     }
 
     /// `None`: the stream has ended, or this process has no free descriptor.
     pub fn receive_socket(&self) -> io::Result<Option<OwnedFd>> {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut control = RecvAncillaryBuffer::new(&mut space);
-        let mut byte = [0];
-        let mut buffers = [IoSliceMut::new(&mut byte)];
-        retry_on_intr(|| recvmsg(&self.0, &mut buffers, &mut control, RecvFlags::CMSG_CLOEXEC))?;
-        let descriptors = control.drain().filter_map(|message| match message {
-            RecvAncillaryMessage::ScmRights(descriptors) => Some(descriptors),
-            _ => None,
-        });
-        Ok(descriptors.flatten().last())
+        Ok(receive_with_socket(self.0.as_fd(), &mut [0])?.1)
     }
 
     /// Sends the length as 64 bits in little-endian order, and then the bytes.
@@ -101,4 +96,26 @@ impl PassingStream {
         let count = (&self.0).take(length).read_to_end(&mut bytes)?;
         if count as u64 == length { Ok(bytes) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
+}
+
+/// Whether the other end of a Unix socket belongs to the user of this process.
+pub(crate) fn is_of_same_user(stream: BorrowedFd<'_>) -> io::Result<bool> {
+    Ok(rustix::net::sockopt::socket_peercred(stream)?.uid == rustix::process::geteuid())
+}
+
+/// Returns the number of bytes, and the socket that came with them.
+pub(crate) fn receive_with_socket(
+    stream: BorrowedFd<'_>,
+    bytes: &mut [u8],
+) -> io::Result<(usize, Option<OwnedFd>)> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    let mut buffers = [IoSliceMut::new(bytes)];
+    let received =
+        retry_on_intr(|| recvmsg(stream, &mut buffers, &mut control, RecvFlags::CMSG_CLOEXEC))?;
+    let descriptors = control.drain().filter_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(descriptors) => Some(descriptors),
+        _ => None,
+    });
+    Ok((received.bytes, descriptors.flatten().last()))
 }

@@ -3,7 +3,7 @@
 //! The JSON of these types is a released format. A reader ignores unknown fields, so a new field needs a default. If an older reader
 //! would serve a client wrongly without a new field, that client gets a greater [`SavedClient::level`].
 
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
 use base::{ShardId, hex};
@@ -38,6 +38,9 @@ pub(crate) struct SavedConnection {
 pub(crate) struct SavedClient {
     pub(crate) level: u32,
     pub(crate) id: u64,
+    /// The client's address, and the address that it has called. The socket of a relayed client has other addresses.
+    #[serde(default)]
+    pub(crate) addresses: Option<(SocketAddr, SocketAddr)>,
     pub(crate) user: Hex,
     pub(crate) has_logged_in: bool,
     pub(crate) db: u16,

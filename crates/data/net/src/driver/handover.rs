@@ -47,13 +47,17 @@ impl Driver {
     /// As [`Driver::unlisten`], but accepts the queued connections first.
     pub fn unlisten_after_queue(&mut self, id: ListenerId, events: &mut Vec<Event>) {
         let begun = Instant::now();
-        loop {
-            let before = events.len();
-            self.accept(id, EMPTYING_MAX, events);
-            if events.len() == before || begun.elapsed() > EMPTYING_MAX {
-                return self.unlisten(id);
+        let with_inlet = self.listeners.iter().filter(|listener| listener.name() == id);
+        for queue in Vec::from_iter(with_inlet.map(|listener| listener.id)) {
+            loop {
+                let before = events.len();
+                self.accept(queue, EMPTYING_MAX, events);
+                if events.len() == before || begun.elapsed() > EMPTYING_MAX {
+                    break;
+                }
             }
         }
+        self.unlisten(id);
     }
 
     /// Goes on at `address` with the socket of a process that hands it over; `None`: nobody does. Waits for `patience`
@@ -75,7 +79,7 @@ impl Bound {
     fn share(&self) -> io::Result<Option<TcpListener>> {
         match self {
             Bound::Tcp(socket) => Ok(Some(socket.as_fd().try_clone_to_owned()?.into())),
-            Bound::Unix(..) => Ok(None),
+            Bound::Unix(..) | Bound::Inlet(..) => Ok(None),
         }
     }
 

@@ -22,6 +22,7 @@ use crate::admission::Unknown;
 use crate::connection::Connection;
 use crate::encrypted::Encrypted;
 use crate::listener::ListenerId;
+use crate::lobby::Arrival;
 use crate::socket::Socket;
 use crate::tls::TlsAcceptor;
 
@@ -164,17 +165,23 @@ impl Driver {
             if taken == count_max {
                 return self.newcomers.announce(id);
             }
-            let is_guarded = listener.is_guarded;
-            let outcome = match listener.accept() {
-                Ok((socket, peer)) => {
-                    let unknown = match self.check_peer(&socket, &peer, is_guarded, tls.is_some()) {
+            let (is_guarded, name) = (listener.is_guarded, listener.name());
+            let outcome = match listener.accept(self.offered_tls.is_some()) {
+                Ok(Some(arrival)) => {
+                    let tls = if arrival.begins_tls { self.offered_tls.clone() } else { tls };
+                    let (socket, peer) = (&arrival.socket, arrival.peer.clone());
+                    let unknown = match self.check_peer(socket, &peer, is_guarded, tls.is_some()) {
                         Ok(unknown) => unknown,
                         // It takes no place in the slice, but its time.
                         Err(_) if begun.elapsed() < time_to_refuse => continue,
                         Err(_) => return self.newcomers.announce(id),
                     };
-                    let token = self.let_in(socket, &peer, tls.as_ref(), unknown);
-                    token.map(|token| Event::Accepted { token, listener: id, peer })
+                    let token = self.let_in(arrival, tls.as_ref(), unknown);
+                    token.map(|token| Event::Accepted { token, listener: name, peer })
+                }
+                Ok(None) => {
+                    taken += 1;
+                    continue;
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {
@@ -192,7 +199,7 @@ impl Driver {
             match outcome {
                 Ok(accepted) => events.push(accepted),
                 Err(error) if !had_failed => {
-                    events.push(Event::AcceptFailed { listener: id, error });
+                    events.push(Event::AcceptFailed { listener: name, error });
                 }
                 // It was told.
                 Err(_) => {}
@@ -203,14 +210,13 @@ impl Driver {
     /// Sets an accepted connection up.
     fn let_in(
         &mut self,
-        socket: Socket,
-        peer: &Address,
+        Arrival { socket, peer, called, .. }: Arrival,
         tls: Option<&TlsAcceptor>,
         unknown: Option<Unknown>,
     ) -> io::Result<Token> {
-        let local = arrived_at(&socket, peer);
+        let local = called.unwrap_or_else(|| arrived_at(&socket, &peer));
         let encrypted = tls.map(Encrypted::new).transpose()?;
-        let mut connection = Connection::new(socket, peer.clone(), local, encrypted);
+        let mut connection = Connection::new(socket, peer, local, encrypted);
         (connection.is_new, connection.unknown) = (true, unknown);
         let token = self.insert(connection)?;
         self.limit_set_up(token, HANDSHAKE_MAX);

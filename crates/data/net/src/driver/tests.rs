@@ -3,6 +3,8 @@
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 
+use std::net::SocketAddr;
+
 use super::*;
 use crate::connection::Reception;
 

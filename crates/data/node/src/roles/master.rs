@@ -79,7 +79,13 @@ impl Bound {
     }
 
     fn options(around: &Surroundings<'_>, is_vip: bool) -> TcpOptions {
-        TcpOptions { without_address: is_vip, ..listeners::options(around.env.config.settings()) }
+        let has_proxies = around.sharding.is_some();
+        TcpOptions {
+            without_address: is_vip,
+            has_inlet: !has_proxies,
+            offers_tls: has_proxies,
+            ..listeners::options(around.env.config.settings())
+        }
     }
 
     /// Listens at `tls-port` if there is an acceptor. Goes on with `open` if that listener has the same address.
@@ -447,7 +453,7 @@ fn listen(
     }
 }
 
-/// `None`: the master has no TLS port. If there are proxies, that port is theirs: the nodes of one host share its address.
+/// `None`: the master has no TLS port. If there are proxies, that port is theirs, and a node offers TLS at its own port.
 fn acceptor(around: &Surroundings<'_>) -> Result<Option<TlsAcceptor>, TlsError> {
     if around.sharding.is_some() { Ok(None) } else { boot::acceptor(around.env.config.settings()) }
 }

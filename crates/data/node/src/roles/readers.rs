@@ -1,4 +1,5 @@
 //! Where clients read from a replica: a port beside the node address, with the password of the instance.
+//! If the instance has TLS, this one port takes clients with and without TLS.
 //!
 //! It is open only while the node is a replica whose data is complete and of one instant. Writes are refused as by any
 //! replica of Redis. Each change of role closes it with its clients, so that nobody goes on with a node that has become
@@ -9,7 +10,7 @@
 use std::net::{SocketAddr, TcpListener};
 
 use base::Tick;
-use net::{Driver, ListenerId};
+use net::{Driver, ListenerId, TcpOptions};
 
 use super::{Data, Replication, Role};
 use crate::basics::listeners;
@@ -90,6 +91,7 @@ impl Readers {
             return;
         };
         let options = listeners::options(around.env.config.settings());
+        let options = TcpOptions { offers_tls: true, ..options };
         match around.front.net.listen(address, &options) {
             Ok(listener) => {
                 let address = around.front.net.local_address(listener).unwrap_or(address);

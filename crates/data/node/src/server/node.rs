@@ -267,8 +267,7 @@ impl Node {
             || replication.is_some_and(|replication| replication.refuse_write(tick).is_some())
     }
 
-    /// Whether clients must use TLS. In the cluster edition only proxies offer TLS. Until the node has received the settings of
-    /// its instance, node.conf decides.
+    /// Whether clients must use TLS. Until the node has received the settings of its instance, node.conf decides.
     pub(crate) fn is_tls_only(&self) -> bool {
         let settings = self.env.config.settings();
         let has_no_plain_port =

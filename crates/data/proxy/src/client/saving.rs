@@ -22,6 +22,7 @@ impl Client {
         SavedClient {
             level: 1,
             id: self.id,
+            addresses: self.peer.ip().zip(self.local.ip()),
             user: Hex::of(session.user.name()),
             has_logged_in: session.has_logged_in,
             db: session.db,

@@ -131,6 +131,8 @@ fn open_listener(
         // Other workers and other proxies of this host listen at the same address.
         shares_address: true,
         is_guarded: true,
+        has_inlet: true,
+        offers_tls: false,
         without_address: env.view.settings.is_routed,
     };
     let listener = match acceptor {

@@ -215,8 +215,9 @@ fn moves_unnoticed(relay: &Relay, token: Token) -> bool {
 /// `maxclients` does not apply, because the client was admitted before.
 fn adopt(relay: &mut Relay, connection: SavedConnection) -> Option<()> {
     let SavedConnection { socket, client, input, output, .. } = connection;
-    let (peer, session) =
-        (socket.peer_addr().ok()?.into(), Session::restored(&client, &relay.env)?);
+    let of_socket = || socket.peer_addr().ok().zip(socket.local_addr().ok());
+    let (peer, local) = client.addresses.or_else(of_socket)?;
+    let (peer, session) = (peer.into(), Session::restored(&client, &relay.env)?);
     if !relay.env.view.access.allows(&peer) || relay.env.hub.find_client(client.id).is_some() {
         return None;
     }
@@ -229,6 +230,7 @@ fn adopt(relay: &mut Relay, connection: SavedConnection) -> Option<()> {
     unsent.release();
     relay.env.hub.clients.fetch_add(1, Ordering::Relaxed);
     endpoint::add_client(relay, token, client.id, peer, session);
+    relay.clients.get_mut(token)?.local = local.into();
     relay.clients.list(token);
     let is_restored = restore::restore(relay, token, client).is_some();
     if !is_restored || !view::may_listen(relay.clients.get(token)?, &relay.env.view.settings.acl) {

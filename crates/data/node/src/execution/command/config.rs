@@ -159,6 +159,8 @@ pub(crate) fn enact(
     }
     if let Some(acceptor) = acceptor {
         cx.node.front.net.set_tls(&acceptor);
+    } else if cx.node.env.config.settings().tls_port == 0 {
+        cx.node.front.net.withdraw_tls();
     }
     if !changed.is_empty() {
         cx.node.configure(cx.command.keys);
