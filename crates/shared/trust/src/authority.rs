@@ -172,19 +172,19 @@ pub(crate) fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn beginning() -> time::OffsetDateTime {
+pub(crate) fn beginning() -> time::OffsetDateTime {
     instant(UnixMs(GOOD_FROM * 1000))
 }
 
 /// Certificates know whole seconds.
-fn instant(at: UnixMs) -> time::OffsetDateTime {
+pub(crate) fn instant(at: UnixMs) -> time::OffsetDateTime {
     time::OffsetDateTime::UNIX_EPOCH + Duration::from_secs(at.seconds())
 }
 
-struct PublicKey(Vec<u8>);
+pub(crate) struct PublicKey(Vec<u8>);
 
 impl PublicKey {
-    fn parse(text: &str) -> Option<PublicKey> {
+    pub(crate) fn parse(text: &str) -> Option<PublicKey> {
         if text.len() != 2 * PUBLIC_KEY_BYTES {
             return None;
         }

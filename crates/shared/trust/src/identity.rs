@@ -83,6 +83,11 @@ impl NewKey {
         hex::encode(self.0.public_key_raw())
     }
 
+    /// The certificate (PEM) and this key in one text.
+    pub fn pem_with(&self, certificate: &str) -> String {
+        format!("{certificate}{}", self.0.serialize_pem())
+    }
+
     pub fn certified(&self, issued: Issued) -> Own {
         Own { issued, key: self.0.serialize_pem() }
     }

@@ -15,6 +15,7 @@
 //! - New credentials concern connections that begin later; those that are open go on.
 
 mod authority;
+mod clients;
 mod credentials;
 mod identity;
 mod name;
@@ -22,6 +23,7 @@ mod pin;
 mod words;
 
 pub use authority::{Authority, CLOCK_LATE, IssueError, Issued, NAME_LIFE, fingerprint};
+pub use clients::{ClientAuthority, SERVER_LIFE, is_server_name, server_of_pem};
 pub use credentials::{Credentials, Peers, rules_for_http};
 pub use identity::{CertificateStatus, Identity, IdentityError, NewKey, Own};
 pub use name::{Name, NameError, Role};
