@@ -23,6 +23,7 @@ from kubelet import Kubelet
 from writers import Writers
 
 VERSION = "pollux.dev/v1alpha1"
+INSTANCE_POLICY = "networkpolicy/pollux-instances -o jsonpath={.spec.ingress}"
 STEPS = {}
 writers = {}
 thread_failures = []
@@ -162,6 +163,105 @@ def password():
     refused("invalid", sharded.connect().ping)
     sharded.password = "second"
     assert sharded.connect().ping() and earlier.client_id() == number
+
+
+def patch(name: str, **spec: object) -> None:
+    kubectl(f"patch polluxinstance {name} --type merge -p", json.dumps({"spec": spec}))
+
+
+def logs_in(client: redis.Redis, user: str, password: str) -> bool:
+    with contextlib.suppress(redis.AuthenticationError):
+        return client.auth(password, user)
+    return False
+
+
+@step
+def users():
+    admin, probe, session = (writers["pollux"].connect() for _ in range(3))
+    for name in ["manual", "adopted"]:
+        admin.execute_command("ACL", "SETUSER", name, "on", ">old")
+    apply("v1", "Secret", "shop", stringData={"password": "first"})
+    user = {"rules": "~shop:* +get +client|id", "passwordSecret": {"name": "shop"}}
+    # A missing Secret holds only its own user back.
+    patch("pollux", users={"shop": user, "adopted": user, "late": user | {"passwordSecret": {"name": "missing"}}})
+    wait("polluxinstance/pollux", "jsonpath={.status.conditions[0].reason}=Refused")
+    eventually("the user exists", lambda: logs_in(session, "shop", "first"))
+    number = session.client_id()
+    assert session.get("shop:1") is None and not logs_in(probe, "adopted", "old")
+    refused("permissions", session.get, "other")
+
+    apply("v1", "Secret", "shop", stringData={"password": "second"})
+    eventually("the new password works", lambda: logs_in(probe, "shop", "second"))
+    assert not logs_in(probe, "shop", "first") and session.client_id() == number
+    admin.execute_command("ACL", "SETUSER", "shop", ">extra")
+    eventually("the resource wins", lambda: not logs_in(probe, "shop", "extra"))
+
+    patch("pollux", users=None)
+    eventually("only the created user is gone", lambda: set(admin.acl_users()) == {"default", "manual", "adopted"})
+    admin.acl_deluser("manual", "adopted")
+
+
+def reader_addresses() -> set[tuple[str, int]]:
+    slices = [item for name, item in list(kubelet.slices.objects.items()) if name.startswith("pollux-readers.")]
+    return {(end["addresses"][0], item["ports"][0]["port"]) for item in slices for end in item["endpoints"]}
+
+
+def wait_readers(count: int) -> None:
+    def are_replicas() -> bool:
+        nodes = rest("instances/pollux")["shards"][0]["nodes"]
+        in_sync = {node["readable"] for node in nodes if node["role"] == "replica" and node["state"] == "in-sync"}
+        return len(in_sync) == count and in_sync == {f"{ip}:{port}" for ip, port in reader_addresses()}
+
+    eventually(f"the Service leads to {count} replicas", are_replicas)
+    for ip, port in reader_addresses():
+        reader = redis.Redis(ip, port, password=writers["pollux"].password)
+        assert reader.get("counter0")
+        refused("read only", reader.set, "counter0", 0)
+        eventually("the policy admits readers", lambda: f'"port":{port},' in kubectl(f"get {INSTANCE_POLICY}"))
+
+
+@step
+def readers_and_scale():
+    patch("pollux", readers=True)
+    wait_readers(1)
+    kubectl("scale polluxinstance/pollux --replicas=2")
+    wait_readers(2)
+    wait("polluxinstance/pollux", "jsonpath={.status.replicas}=2")
+    with events("failover", expected=False):
+        kubectl(f"delete pod {master().name}")
+        wait_hosts()
+    wait_readers(2)
+
+    # Without metrics, an autoscaler still enforces its bounds.
+    target = {"apiVersion": VERSION, "kind": "PolluxInstance", "name": "pollux"}
+    apply("autoscaling/v2", "HorizontalPodAutoscaler", "pollux", spec={"scaleTargetRef": target, "maxReplicas": 1})
+    wait_readers(1)
+    kubectl("delete hpa pollux")
+
+    pod = next(pod for pod in hosts() if pod.ip in dict(reader_addresses()))
+    kubelet.held.add(pod.name)
+    pod.kill()
+    eventually("readers reach the master", lambda: reader_addresses() == {(master().ip, writers["pollux"].port)})
+    kubelet.held.clear()
+    wait_readers(1)
+    patch("pollux", readers=None, replicas=None)
+    wait("service/pollux-readers", "delete")
+    eventually("the slices are gone", lambda: not reader_addresses())
+
+
+@step
+def older_definition():
+    """Helm does not upgrade definitions, so the operator must work without the subresource `scale`."""
+    status = "schema/openAPIV3Schema/properties/status/properties"
+    paths = ["subresources/scale", f"{status}/replicas", f"{status}/selector"]
+    removals = [{"op": "remove", "path": f"/spec/versions/0/{path}"} for path in paths]
+    kubectl("patch crd polluxinstances.pollux.dev --type json -p", json.dumps(removals))
+    instance("older", edition="single")
+    wait("polluxinstance/older")
+    assert not kubectl("get polluxinstance older -o jsonpath={.status.selector}")
+    kubectl("apply -f packaging/helm/pollux/crds")
+    wait("polluxinstance/older", "jsonpath={.status.replicas}=0")
+    kubectl("delete polluxinstance older")
 
 
 @step

@@ -2,16 +2,19 @@
 
 All clients increment the same counters. A lost write or a second master gives a value that was acknowledged before.
 One client follows the EndpointSlice. The others try each pod directly, and so would find a master that the slice hides.
+A pod without the master may relay its clients, so only a pod with the master or a proxy must be in the slice.
 A client repeats a key until the write succeeds, and keeps its connection after READONLY, as many libraries do.
 """
 
 import collections
 import contextlib
 import random
+import re
 import time
+from pathlib import Path
 
 import redis
-from control_plane import background, eventually
+from control_plane import background, eventually, run
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
@@ -45,10 +48,18 @@ class Writers:
             ip = pod and getattr(self.kubelet.pods.get(pod), "ip", None)
             if ip or not pod:
                 with contextlib.suppress(redis.RedisError):
-                    self.write_until_error(ip, keys)
+                    self.write_until_error(pod, ip, keys)
             time.sleep(0.1 if pod else 0.02)
 
-    def write_until_error(self, ip, keys):
+    def is_relay(self, pod: str) -> bool:
+        """Whether neither a node nor a proxy listens at the port in this pod. Clients cannot tell that."""
+        with contextlib.suppress(OSError, KeyError):
+            listeners = run(f"nsenter --target {self.kubelet.pods[pod].pid} --net ss -Hltnp sport = :{self.port}")
+            lines = (Path(f"/proc/{pid}/cmdline").read_text() for pid in re.findall(r"pid=(\d+)", listeners))
+            return not any(line.split("\0")[1:2] in (["node"], ["proxy"]) for line in lines)
+        return True
+
+    def write_until_error(self, pod, ip, keys):
         first, is_listed = None, False
         with self.connect(ip) as client:
             while self.is_running:
@@ -59,7 +70,10 @@ class Writers:
                     continue
                 keys.rotate()
                 now = time.monotonic()
-                first, is_listed = first or now, is_listed or ip in self.addresses()
+                is_listed = is_listed or ip in self.addresses()
+                if ip and not first and not is_listed:
+                    is_listed = self.is_relay(pod)
+                first = first or now
                 if not ip:
                     self.longest_pause = max(self.longest_pause, now - max(self.last.values(), default=now))
                     self.last[key] = now

@@ -19,10 +19,12 @@ use crate::context::{self, Context, Error, LATER, SOON};
 use crate::resources::{
     BackupSpec, Condition, InstanceSpec, InstanceState, PolluxInstance, SecretKey,
 };
-use crate::{autoscaling, owners, services, tls};
+use crate::{autoscaling, owners, readers, services, tls, users};
 
 /// With this annotation the operator creates the Secret of the password.
 const CREATE_PASSWORD: &str = "pollux.dev/create-password";
+/// No pod has this label.
+const INSTANCE_LABEL: &str = "pollux.dev/instance";
 /// Each request that the config servers refuse is an entry in their audit log.
 const AFTER_REFUSAL: Duration = Duration::from_secs(30);
 /// The ports of instances in the pods. The network policy of the chart names this range.
@@ -59,12 +61,31 @@ async fn apply(resource: &PolluxInstance, context: &Context) -> Result<Action, E
     state.conditions =
         conditions.map(|it| it.after(&state.conditions, resource.metadata.generation)).into();
     if resource.status.as_ref() != Some(&state) {
-        tracing::info!(name = resource.name_any(), reason, "{message:?}");
-        if context.set_status(resource, &state).await?.has_instance() && !resource.has_instance() {
+        if resource.status.as_ref().is_none_or(|former| former.conditions != state.conditions) {
+            tracing::info!(name = resource.name_any(), reason, "{message:?}");
+        }
+        if save_status(context, resource, state).await?.has_instance() && !resource.has_instance() {
             owners::settle(context, &resource.name_any()).await?;
         }
     }
     Ok(Action::requeue(pause))
+}
+
+/// Helm does not upgrade definitions, and an older definition refuses the fields of the subresource `scale`.
+async fn save_status(
+    context: &Context,
+    resource: &PolluxInstance,
+    state: InstanceState,
+) -> Result<PolluxInstance, Error> {
+    match context.set_status(resource, &state).await {
+        Err(Error::Kubernetes(kube::Error::Api(status)))
+            if status.message.contains("not declared in schema") =>
+        {
+            let older = InstanceState { replicas: None, selector: None, ..state };
+            context.set_status(resource, &older).await
+        }
+        saved => saved,
+    }
 }
 
 /// One comparison of a resource with its instance.
@@ -87,13 +108,22 @@ impl Pass<'_> {
         let found = status.instances.iter().find(|it| it.name == self.name && !it.deleting);
         self.is_served = Some(found.is_some_and(InstanceStatus::is_served));
         let has_tls = found.is_some_and(|it| it.tls_port.is_some());
-        services::provide(self.context, self.resource, has_tls).await?;
+        services::provide(self.context, self.resource, &self.name, has_tls).await?;
         let Some(instance) = found else { return self.create(&pollux, &status).await };
         self.state.shards = instance.shards.len();
         self.state.edition = instance.edition.to_string();
+        let copies = instance.shards.iter().map(|shard| shard.nodes.len()).min();
+        self.state.replicas = copies.and_then(|count| count.saturating_sub(1).try_into().ok());
+        self.state.selector = Some(format!("{INSTANCE_LABEL}={}", self.name));
+        // A refusal of one of these parts does not hold the others back.
+        let readers = readers::provide(self.context, self.resource, has_tls, &mut self.state).await;
+        let has_users = users::provide(self.context, &pollux, self.resource, &mut self.state).await;
         self.change_settings(&pollux, instance).await?;
         if self.state.ordered_generation != self.generation() {
             return self.order(&pollux, instance).await;
+        }
+        if !readers.and(has_users)? {
+            return waiting("users are being added");
         }
         progress(&self.resource.spec, instance)
     }

@@ -1,7 +1,7 @@
 //! `pollux-operator`: turns the resources of one namespace into requests of the REST API.
 //!
 //! ```text
-//!   PolluxInstance --instance--.                        .--services--> EndpointSlices
+//!   PolluxInstance --instance--.                        .--services, readers--> EndpointSlices
 //!   PolluxRestore ---restore---+--> config servers --status
 //!   StatefulSet -----hosts-----'                        `--policy----> a NetworkPolicy
 //!   Pods ------------rollout---> deletes the pods that block an update
@@ -18,12 +18,14 @@ mod lease;
 mod names;
 mod owners;
 mod policy;
+mod readers;
 mod resources;
 mod restore;
 mod rollout;
 mod services;
 mod status;
 mod tls;
+mod users;
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -83,10 +85,11 @@ async fn main() -> Result<()> {
         () = context.follow_cluster() => {}
         () = instances.for_each(log_failure) => {}
         () = feed.run(&context) => {}
-        () = services::follow(&context, &feed, store) => {}
+        () = services::follow(&context, &feed, &store) => {}
+        () = readers::follow(&context, &feed, &store) => {}
         () = hosts::follow(&context, &feed) => {}
         () = names::follow(&context) => {}
-        () = lease::lead(&context, identity, async || change_instances(&context, &feed).await) => {}
+        () = lease::lead(&context, identity, async || change_instances(&context, &feed, &store).await) => {}
         _ = terminate.recv() => {}
     }
     Ok(())
@@ -103,7 +106,11 @@ fn write_definitions(folder: Option<PathBuf>) -> io::Result<()> {
 }
 
 /// The work of the leading operator.
-async fn change_instances(context: &Arc<Context>, feed: &status::Feed) {
+async fn change_instances(
+    context: &Arc<Context>,
+    feed: &status::Feed,
+    store: &reflector::Store<resources::PolluxInstance>,
+) {
     let instances = Controller::new(context.api(), watcher::Config::default());
     let instances = instances.run(instance::reconcile, context::retry, Arc::clone(context));
     let restores = Controller::new(context.api(), watcher::Config::default());
@@ -112,7 +119,7 @@ async fn change_instances(context: &Arc<Context>, feed: &status::Feed) {
         instances.for_each(log_failure),
         restores.for_each(log_failure),
         owners::follow(context),
-        policy::follow(context, feed),
+        policy::follow(context, feed, store),
         rollout::follow(context)
     );
 }

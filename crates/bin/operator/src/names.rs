@@ -16,8 +16,7 @@ use kube::{Resource as _, ResourceExt as _};
 use serde_json::json;
 
 use crate::context::{self, Context, Error, LATER, repeat};
-
-const SERVICE_LABEL: &str = "kubernetes.io/service-name";
+use crate::services::SERVICE_LABEL;
 
 /// Names of pods, each with an address.
 type Records = BTreeSet<(String, IpAddr)>;

@@ -2,6 +2,8 @@
 //!
 //! Some network plugins ignore ranges of ports, so this policy names each port. It also admits all addresses to an instance whose
 //! Service is exposed: a node that passes such a connection on usually hides the address of the client.
+//! The ports of replicas for readers are open only to the clients that the chart's policy names: on another pod, the same port may
+//! belong to another instance.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,21 +14,28 @@ use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPort,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::runtime::reflector::Store;
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::json;
 
 use crate::context::{Context, Error, MANAGED_BY, NAME, SOON, repeat};
+use crate::readers;
+use crate::resources::PolluxInstance;
 use crate::status::Feed;
 
 /// An annotation of the chart's policy.
 const ADMIT_EXPOSED: &str = "pollux.dev/admit-exposed";
 
-pub(crate) async fn follow(context: &Context, feed: &Feed) {
-    let step = async || update(context, &feed.next().await.instances).await;
+pub(crate) async fn follow(context: &Context, feed: &Feed, resources: &Store<PolluxInstance>) {
+    let step = async || update(context, &feed.next().await.instances, resources).await;
     repeat(SOON, "the NetworkPolicy of the instances is not written", step).await;
 }
 
-async fn update(context: &Context, instances: &[InstanceStatus]) -> Result<(), Error> {
+async fn update(
+    context: &Context,
+    instances: &[InstanceStatus],
+    resources: &Store<PolluxInstance>,
+) -> Result<(), Error> {
     let Some(chart) = context.get::<NetworkPolicy>(&context.stateful_set).await? else {
         return Ok(());
     };
@@ -35,9 +44,16 @@ async fn update(context: &Context, instances: &[InstanceStatus]) -> Result<(), E
     let of_nodes = nodes.filter_map(|node| node.readable.as_ref()?.parse::<SocketAddr>().ok());
     let used =
         BTreeSet::from_iter(instances.iter().flat_map(ports).chain(of_nodes.map(|at| at.port())));
+    let with_readers = resources.state().into_iter().filter(|it| it.has_readers());
+    let with_readers = Vec::from_iter(with_readers.map(|it| it.name_any()));
     let mut rules = Vec::from_iter(spec.ingress.iter().flatten().filter_map(|ranges| {
         let is_covered = |port: &u16| ranges.ports.iter().flatten().any(|it| covers(it, *port));
-        let rule = admit(used.iter().copied().filter(is_covered))?;
+        let admitted = instances.iter().filter(|it| it.port().as_ref().is_some_and(is_covered));
+        let replicas =
+            admitted.filter(|it| with_readers.contains(&it.name)).flat_map(readers::replicas);
+        let ports =
+            used.iter().copied().filter(is_covered).chain(replicas.map(|(_, at)| at.port()));
+        let rule = admit(BTreeSet::from_iter(ports).into_iter())?;
         Some(NetworkPolicyIngressRule { from: ranges.from.clone(), ..rule })
     }));
     if chart.annotations().get(ADMIT_EXPOSED).is_some_and(|it| it == "true") {

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
     namespaced,
     category = "pollux",
     status = "InstanceState",
+    scale(spec_replicas_path = ".spec.replicas", status_replicas_path = ".status.replicas", label_selector_path = ".status.selector"),
     validation = Rule::new("self.metadata.name.matches('^[a-z][a-z0-9-]{0,47}$')")
         .message("the name has 1 to 48 lowercase letters, digits and hyphens, and begins with a letter"),
     printcolumn(name = "Edition", type_ = "string", json_path = ".status.edition"),
@@ -32,7 +33,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct InstanceSpec {
     /// `single`, `standard` or `cluster`. A new instance gets `standard`.
     pub edition: Option<Edition>,
-    /// Replicas of each shard. A new instance gets 1, or 0 in the single edition.
+    /// Replicas of each shard. A new instance gets 1, or 0 in the single edition. `kubectl scale` sets this field.
     #[schemars(range(max = 5))]
     pub replicas: Option<u8>,
     /// A new instance of the cluster edition gets 3 shards.
@@ -50,12 +51,27 @@ pub(crate) struct InstanceSpec {
     pub parameters: BTreeMap<String, String>,
     /// The password of the default user.
     pub password_secret: SecretKey,
+    /// Further ACL users, by name. A user that the operator has created is removed when it leaves this field.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub users: BTreeMap<String, UserSpec>,
+    /// Adds the Service `NAME-readers`. It leads to the replicas that are in sync, or else to the master or the proxies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub readers: bool,
     /// Also serve TLS, at port 6380 of the Service. Needs the chart's value `tlsSecret`. Left out, the instance stays as it is.
     pub tls: Option<bool>,
     /// A field that is left out keeps its value.
     pub backup: Option<BackupSpec>,
     /// Lets the instance grow and shrink by itself. Left out, an autoscaling that this resource has switched on ends.
     pub autoscaling: Option<AutoscalingSpec>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct UserSpec {
+    /// Rules of ACL SETUSER without passwords, such as `~app:* +@read`. They replace all rules of the user.
+    pub rules: String,
+    /// The only password of the user.
+    pub password_secret: SecretKey,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -83,6 +99,13 @@ impl PolluxInstance {
     /// Whether this resource owns its Service, and has created or adopted its instance.
     pub(crate) fn has_instance(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.shards > 0)
+    }
+
+    /// Whether this resource has an instance, and owns a Service for readers.
+    pub(crate) fn has_readers(&self) -> bool {
+        self.spec.readers
+            && self.has_instance()
+            && self.status.as_ref().is_some_and(|it| it.has_readers)
     }
 }
 
@@ -133,6 +156,21 @@ pub(crate) struct InstanceState {
     // Helm does not upgrade definitions, and an older definition refuses a status with this field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_autoscaling: bool,
+    /// This resource owns the Service `NAME-readers`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_readers: bool,
+    /// The users that the operator has created. No other user is ever removed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<String>,
+    /// The versions of the resource, the instance's settings and the Secrets when the users were set.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub users_version: String,
+    /// The replicas of the shard that has the fewest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u8>,
+    /// A HorizontalPodAutoscaler needs a selector. This selector matches no pod, because all instances share the pods.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
 }
 
 #[derive(Clone, Debug, CustomResource, Serialize, Deserialize, KubeSchema)]

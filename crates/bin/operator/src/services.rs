@@ -1,6 +1,6 @@
 //! The Service of each instance, and its EndpointSlice, which follows the master or the serving proxies.
 //!
-//! An outdated slice cannot cause a wrong write: a former master does not listen at the port of its instance.
+//! An outdated slice cannot cause a wrong write: a pod without the master refuses a connection, or relays it to the master.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::context::{self, Context, Error, MANAGED_BY, RESTORED, SOON};
+use crate::context::{self, Context, Error, MANAGED_BY, Object, RESTORED, SOON};
 use crate::resources::PolluxInstance;
 use crate::status::Feed;
 
@@ -23,10 +23,12 @@ use crate::status::Feed;
 const PORT: (&str, i32) = ("redis", 6379);
 const TLS_PORT: (&str, i32) = ("tls", 6380);
 /// A slice is written again after this time, in case a user has changed or deleted the slice.
-const REWRITE_AFTER: Duration = Duration::from_secs(10);
+pub(crate) const REWRITE_AFTER: Duration = Duration::from_secs(10);
+/// The label that names the Service of a slice.
+pub(crate) const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
 /// The addresses of an instance, and its TLS port.
-type Targets = (BTreeSet<SocketAddr>, Option<u16>);
+pub(crate) type Targets = (BTreeSet<SocketAddr>, Option<u16>);
 /// Maps the UID of each resource to the targets in its slice, and to the time when the slice was written.
 type Written = BTreeMap<Option<String>, (Targets, Instant)>;
 
@@ -34,10 +36,10 @@ type Written = BTreeMap<Option<String>, (Targets, Instant)>;
 pub(crate) async fn provide(
     context: &Context,
     resource: &PolluxInstance,
+    name: &str,
     has_tls: bool,
 ) -> Result<(), Error> {
-    let name = resource.name_any();
-    let found = context.get::<Service>(&name).await?;
+    let found = context.get::<Service>(name).await?;
     let former = found.as_ref().and_then(|it| it.spec.as_ref()?.ports.clone()).unwrap_or_default();
     let mut ports = former.clone();
     ports.retain(|port| has_tls || port.name.as_deref() != Some(TLS_PORT.0));
@@ -51,9 +53,8 @@ pub(crate) async fn provide(
     }
     let metadata = json!({"ownerReferences": [resource.owner_ref(&())], "labels": {MANAGED_BY: context::NAME}});
     let fields = json!({"metadata": metadata, "spec": {"ports": ports}});
-    let Some(service) = found else { return context.apply::<Service>(&name, fields).await };
-    let is_owned =
-        service.owner_references().iter().any(|it| Some(&it.uid) == resource.metadata.uid.as_ref());
+    let Some(service) = found else { return context.apply::<Service>(name, fields).await };
+    let is_owned = is_owned(&service, resource);
     if !is_owned && !is_orphan(&service) {
         return Err(Error::Invalid(format!(
             "Service {name} exists, and belongs to another owner. Give the instance another name: the chart has the value instance.name"
@@ -63,6 +64,10 @@ pub(crate) async fn provide(
         return Ok(());
     }
     context.edit(&service, fields).await
+}
+
+pub(crate) fn is_owned(service: &Service, resource: &PolluxInstance) -> bool {
+    service.owner_references().iter().any(|it| Some(&it.uid) == resource.metadata.uid.as_ref())
 }
 
 fn has_label(service: &Service) -> bool {
@@ -79,11 +84,11 @@ fn is_orphan(service: &Service) -> bool {
 }
 
 /// Keeps the slices of all resources up to date.
-pub(crate) async fn follow(context: &Context, feed: &Feed, resources: Store<PolluxInstance>) {
+pub(crate) async fn follow(context: &Context, feed: &Feed, resources: &Store<PolluxInstance>) {
     let mut written = Written::new();
     loop {
         let status = feed.next().await;
-        if let Err(error) = update(context, &status.instances, &resources, &mut written).await {
+        if let Err(error) = update(context, &status.instances, resources, &mut written).await {
             tracing::warn!(%error, "an EndpointSlice is not written");
             sleep(SOON).await;
         }
@@ -109,7 +114,7 @@ async fn update(
         };
         let is_new = written.get(&resource.uid()).is_none_or(|(known, _)| *known != wanted);
         is_new.then_some(async move {
-            let outcome = match slice(&resource, &wanted) {
+            let outcome = match slice(&*resource, &wanted) {
                 Some(slice) => context.apply::<EndpointSlice>(&name, slice).await,
                 None => context.delete::<EndpointSlice>(&name).await,
             };
@@ -127,16 +132,17 @@ async fn update(
     result
 }
 
-fn slice(resource: &PolluxInstance, (addresses, tls_port): &Targets) -> Option<Value> {
+/// `owner` has the name of the Service.
+pub(crate) fn slice(owner: &impl Object, (addresses, tls_port): &Targets) -> Option<Value> {
     let endpoint = |at: &SocketAddr| json!({"addresses": [at.ip()], "conditions": {"ready": true}});
     let first = addresses.first()?;
     let mut ports = vec![json!({"name": PORT.0, "port": first.port()})];
     ports.extend(tls_port.map(|port| json!({"name": TLS_PORT.0, "port": port})));
     Some(json!({
         "metadata": {
-            "ownerReferences": [resource.owner_ref(&())],
+            "ownerReferences": [owner.owner_ref(&())],
             "labels": {
-                "kubernetes.io/service-name": resource.name_any(),
+                SERVICE_LABEL: owner.name_any(),
                 "endpointslice.kubernetes.io/managed-by": context::NAME,
             },
         },

@@ -66,7 +66,7 @@ rules:
   - { apiGroups: [""], resources: [configmaps], resourceNames: [{{ $set }}-instances], verbs: [get, update] }
   - { apiGroups: [networking.k8s.io], resources: [networkpolicies], resourceNames: [{{ $set }}], verbs: [get] }
   - { apiGroups: [networking.k8s.io], resources: [networkpolicies], resourceNames: [{{ $set }}-instances], verbs: [get, create, patch] }
-  - { apiGroups: [""], resources: [services], verbs: [get, list, create, patch] }
+  - { apiGroups: [""], resources: [services], verbs: [get, list, create, patch, delete] }
   - { apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, create, patch, delete] }
   {{- if include "pollux.isOpenShift" . }}
   # Without this right, OpenShift refuses the addresses of pods in an EndpointSlice.
