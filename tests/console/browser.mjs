@@ -3,12 +3,14 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { fileURLToPath } from "node:url";
 
 /** Where tests/install has put them. */
 const tools = createRequire(new URL("../../target/console-tools/package.json", import.meta.url));
 const { chromium } = tools("playwright-core");
 const axe = readFileSync(tools.resolve("axe-core/axe.min.js"), "utf8");
 
+const WEB = fileURLToPath(new URL("../../crates/control/console/web/", import.meta.url));
 const PROGRAMS = [process.env.CHROMIUM, "/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"];
 const RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"];
 /** Longest wait for something to be seen. */
@@ -29,6 +31,10 @@ export function startBrowser() {
  */
 export async function newPage(browser, options = {}) {
   const context = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
+  if (process.env.CONSOLE_FROM_DISK) {
+    const files = /^.*\/console\/files\/\w+\//;
+    await context.route(files, (route) => route.fulfill({ path: route.request().url().replace(files, WEB) }));
+  }
   const page = await context.newPage();
   page.setDefaultTimeout(SEEN_MS);
   const errors = [];

@@ -44,14 +44,15 @@ export async function freePort(from = 10_000) {
 
 /**
  * `link`: where the first person signs in.
+ * @param {string[]} [options] of `pollux up`
  * @returns {Promise<{ link: string, url: string, port: number, dir: string, stop: () => Promise<void> }>}
  */
-export async function startCluster() {
+export async function startCluster(options = []) {
   const pollux = process.env.POLLUX_BIN;
   assert.ok(pollux, "POLLUX_BIN names the program");
   const dir = mkdtempSync(join(tmpdir(), "pollux-console-"));
   const port = await freePort();
-  const up = spawn(pollux, ["up", "--dir", join(dir, "data"), "--port", String(port)], {
+  const up = spawn(pollux, ["up", "--dir", join(dir, "data"), "--port", String(port), ...options], {
     stdio: ["ignore", "pipe", "pipe"],
   });
   let said = "";

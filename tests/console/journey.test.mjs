@@ -18,7 +18,11 @@ const PAGES = [
   "new",
   "deleted",
   "upgrade",
+  "cli-login",
   `instances/${INSTANCE}`,
+  `instances/${INSTANCE}/connect`,
+  `instances/${INSTANCE}/pubsub`,
+  `instances/${INSTANCE}/logs`,
   `instances/${INSTANCE}/charts`,
   `instances/${INSTANCE}/data`,
   `instances/${INSTANCE}/data?key=greeting`,
@@ -366,6 +370,73 @@ test("autoscaling is switched on and off, and the hosts show their room", async 
   await page.getByRole("heading", { name: "Memory for nodes" }).waitFor();
 });
 
+test("an instance gets labels, and the list is filtered by them", async () => {
+  const { page } = admin;
+  const edit = async (Labels) => {
+    await page.locator("dt", { hasText: "Labels" }).locator("+ dd").getByRole("button").click();
+    await fill(dialog(page), { Labels });
+    await dialog(page).getByRole("button", { name: "Save" }).click();
+    await dialog(page).waitFor({ state: "detached" });
+  };
+  await go(page, `instances/${INSTANCE}/settings`);
+  await edit("team=shop\nold=1");
+  await page.locator(".head").getByRole("link", { name: "old=1" }).waitFor();
+  await edit(`team=shop\nnote=${MARKUP}`);
+  assert.deepEqual((await instance(page)).labels, { note: MARKUP, team: "shop" });
+
+  await page.locator(".head").getByRole("link", { name: "team=shop" }).click();
+  const list = page.getByRole("table", { name: "Instances" });
+  await list.getByRole("link", { name: `note=${MARKUP}` }).waitFor();
+  assert.equal(await list.getByRole("rowheader").count(), 1);
+  await page.getByRole("combobox", { name: "Label" }).selectOption("");
+  await list.getByRole("link", { name: "default", exact: true }).waitFor();
+});
+
+test("the logs are filtered and followed, and stay text", async () => {
+  const { page } = admin;
+  await go(page, `instances/${INSTANCE}/logs`);
+  const lines = page.getByRole("log").locator("p");
+  const { master, nodes } = (await instance(page)).shards[0];
+  for (const { id } of nodes) await lines.getByText(id, { exact: true }).first().waitFor();
+  await page.getByRole("combobox", { name: "Process" }).selectOption(master);
+  await lines.first().waitFor();
+  assert.deepEqual(new Set(await lines.locator("span:first-child").allInnerTexts()), new Set([master]));
+
+  await page.getByRole("searchbox", { name: "Filter the lines" }).fill("ONERROR");
+  await page.getByText("No match in the last").waitFor();
+  const write = (text) => send("EVAL", "redis.log(redis.LOG_WARNING, ARGV[1])", "0", text);
+  await write(MARKUP);
+  await lines.getByText("<b>bold</b>").waitFor();
+  // The lines of a pause come when the user follows again.
+  await page.getByRole("checkbox", { name: "Follow" }).uncheck();
+  await write("onerror, in the pause");
+  await page.getByRole("checkbox", { name: "Follow" }).check();
+  await lines.getByText("in the pause").waitFor();
+  assert.equal(await lines.count(), 2);
+  assert.ok(!(await page.title()).includes("taken over"));
+});
+
+test("the address that the command line prints survives signing in", async () => {
+  const { page, errors, close } = await newPage(browser);
+  const arrived = () => page.getByRole("heading", { name: "Sign in on the command line" }).waitFor();
+  const signIn = async () => {
+    await fill(page.locator("form"), { Name: "admin", Password: PASSWORD });
+    await page.getByRole("button", { name: "Sign in", exact: true }).click();
+  };
+  // The test plays a provider of OpenID Connect, after which the browser is at the first page.
+  await page.route("**/v1/session/ways", (route) => route.fulfill({ json: { password: true, openid: "Example" } }));
+  await page.route("**/v1/session/openid", (route) => route.fulfill({ status: 303, headers: { location: "/" } }));
+  await page.goto(`${cluster.url}/#/cli-login?code=1`);
+  const loaded = page.waitForEvent("load");
+  await page.getByRole("link", { name: "Sign in with Example" }).click();
+  await loaded;
+  await signIn();
+  await arrived();
+  assert.equal(page.url(), `${cluster.url}/console/cli-login?code=1`);
+  assert.deepEqual(errors, []);
+  await close();
+});
+
 test("the master is killed, and the chart shows what happened", async () => {
   const { page } = admin;
   await go(page, `instances/${INSTANCE}?range=15m`);
@@ -508,6 +579,28 @@ test("a running server is migrated, and the writes go back", async () => {
   assert.deepEqual(errors, []);
 });
 
+test("a new instance with the data of a server gets a migration, which shows its lag", async () => {
+  const { page, errors } = admin;
+  await go(page, "new");
+  await fill(page.locator("form"), { Name: "moved", Port: String(await freePort(cluster.port + 20)) });
+  await page.getByRole("radio", { name: /^With the data of a running server/ }).check();
+  await page.getByRole("button", { name: "Create the instance" }).click();
+  await fill(dialog(page), { Address: `127.0.0.1:${secondRegion.port}` });
+  await dialog(page).getByRole("button", { name: "Check", exact: true }).click();
+  await page.getByRole("button", { name: "Start", exact: true }).click();
+  await page
+    .locator(".head")
+    .getByText(/^Read-only: migration, lag \d/)
+    .waitFor();
+  const chart = page.getByRole("slider", { name: /^Age of the oldest waiting change/ });
+  await until("a value in the chart", async () => /highest \d/.test(await chart.getAttribute("aria-valuetext")));
+  assert.deepEqual(await findings(page), []);
+  await page.getByRole("button", { name: "End…" }).click();
+  await dialog(page).getByRole("button", { name: "End it" }).click();
+  await page.getByText("No migration is running").waitFor();
+  assert.deepEqual(errors, []);
+});
+
 test("an instance becomes global, and another region joins", async () => {
   const { page, errors } = admin;
   await go(page, "instances/default/regions");
@@ -557,7 +650,7 @@ test("the page of upgrades lists the processes, and sets the maintenance window"
 test("a viewer sees everything, and changes nothing", async () => {
   const viewer = await newUser("vera", "Viewer");
   assert.equal(await viewer.page.getByRole("link", { name: "New instance" }).count(), 0);
-  const offered = /…$|^Create|^Delete\b|^Remove|^Change|^Switch|^Compare|^Back up|^End$/;
+  const offered = /…$|^Create|^Delete\b|^Remove|^Change|^Switch|^Compare|^Back up|^End$|^Publish/;
   for (const path of PAGES.filter((path) => !path.includes("account"))) {
     await go(viewer.page, path);
     await settled(viewer.page);
@@ -594,6 +687,16 @@ test("axe finds nothing on any page, light and dark, wide and narrow", async () 
   }
   assert.deepEqual(errors, []);
   await close();
+});
+
+test("a new status leaves a scrolled page where it is", async () => {
+  const { page } = admin;
+  await go(page, `instances/${INSTANCE}/charts`);
+  await settled(page);
+  await page.evaluate(() => scrollTo(0, 300));
+  // The second request begins after the first response was drawn.
+  for (let count = 0; count < 2; count += 1) await page.waitForResponse("**/v1/status");
+  assert.equal(await page.evaluate(() => scrollY), 300);
 });
 
 test("the keyboard reaches everything", async () => {

@@ -4,12 +4,15 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
+import { addressOf, joinAddress, splitAddress } from "../../crates/control/console/web/js/core/address.js";
 import { connection, rootOf, sentence, url } from "../../crates/control/console/web/js/core/api.js";
 import * as bytes from "../../crates/control/console/web/js/core/bytes.js";
 import { isSecret, replyText, wordsOf } from "../../crates/control/console/web/js/core/command-line.js";
 import { stateBefore } from "../../crates/control/console/web/js/core/events.js";
 import * as format from "../../crates/control/console/web/js/core/format.js";
 import * as health from "../../crates/control/console/web/js/core/health.js";
+import * as labels from "../../crates/control/console/web/js/core/labels.js";
+import { roleOf } from "../../crates/control/console/web/js/core/migration.js";
 import { match } from "../../crates/control/console/web/js/core/router.js";
 import { patternOf, searchFor, treeOf } from "../../crates/control/console/web/js/parts/key-search.js";
 import { frameOf, ticksOf } from "../../crates/control/console/web/js/parts/plot.js";
@@ -271,4 +274,33 @@ test("messages begin with a large letter, unless that is a name", () => {
     ["shop has 2 shards", "shop has 2 shards"],
     ["node-1: no answer", "node-1: no answer"],
   ]);
+});
+
+test("an address has the port that takes clients", () => {
+  for (const address of ["10.0.0.1:6379", "[fd00::1]:6379"]) assert.equal(joinAddress(splitAddress(address)), address);
+  assert.equal(splitAddress("[fd00::1]:6379").host, "fd00::1");
+  assert.equal(addressOf({ endpoint: "a:1", tls_port: 2 }), "a:1");
+  assert.equal(addressOf({ endpoint: "a:1", tls_port: 2, tls_required: true }), "a:2");
+});
+
+test("an edit of labels names only the changed labels", () => {
+  const change = labels.changeOf("same=1\nold=1\nteam=a", " team = b=c \n\nsame=1\nflag");
+  assert.deepEqual(change, { old: null, team: "b=c", flag: "" });
+  assert.equal(labels.problemOf("a.b/c-d_e=any text\nflag"), "");
+  for (const text of ["a b=1", "=1", "a=1\na=2", `a=${"x".repeat(256)}`]) assert.notEqual(labels.problemOf(text), "");
+});
+
+test("the target of a migration says that it is read-only, and how far it lags", () => {
+  const migration = { stage: "following", options: {}, progress: { lag_ms: 20 } };
+  check(
+    (change) => roleOf({ migration: { ...migration, ...change } }),
+    [
+      [{}, "read-only: migration, lag 20 ms"],
+      [{ progress: { lag_ms: 0, problem: { lasted_ms: 9000 } } }, "read-only: migration, lag 9 s"],
+      [{ progress: null }, "read-only: migration, lag unknown"],
+      [{ stage: "copying", options: { filter: { dbs: [1] } } }, "partly read-only: migration, first copy"],
+      [{ stage: "cut-over" }, "cut over: the source follows, lag 20 ms"],
+    ],
+  );
+  assert.equal(roleOf({}), "");
 });

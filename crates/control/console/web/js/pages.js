@@ -34,6 +34,7 @@ export const PAGES = [
   { path: "/new", title: "New instance", group: "instances", only: ADMINS, load: () => import("./pages/create.js") },
   { path: "/deleted", title: "Recycle bin", group: "instances", load: () => import("./pages/deleted.js") },
   { path: "/instances/{name}", title: "Overview", tab: "Overview", load: () => import("./pages/instance.js") },
+  { path: "/instances/{name}/connect", title: "Connect", tab: "Connect", load: () => import("./pages/connect.js") },
   { path: "/instances/{name}/charts", title: "Charts", tab: "Charts", load: () => import("./pages/charts.js") },
   {
     path: "/instances/{name}/data",
@@ -57,11 +58,25 @@ export const PAGES = [
     load: () => import("./pages/commands.js"),
   },
   {
+    path: "/instances/{name}/pubsub",
+    title: "Pub/Sub",
+    tab: "Pub/Sub",
+    only: DATA,
+    load: () => import("./pages/pubsub.js"),
+  },
+  {
     path: "/instances/{name}/usage",
     title: "Usage",
     tab: "Usage",
     only: DATA,
     load: () => import("./pages/usage.js"),
+  },
+  {
+    path: "/instances/{name}/logs",
+    title: "Logs",
+    tab: "Logs",
+    only: OPERATORS,
+    load: () => import("./pages/logs.js"),
   },
   { path: "/instances/{name}/alarms", title: "Alarms", tab: "Alarms", load: () => import("./pages/alarms.js") },
   { path: "/instances/{name}/backups", title: "Backups", tab: "Backups", load: () => import("./pages/backups.js") },
@@ -131,6 +146,7 @@ export const PAGES = [
     load: () => import("./pages/settings.js"),
   },
   { path: "/account", title: "Your account", group: "", load: () => import("./pages/account.js") },
+  { path: "/cli-login", title: "Sign in on the command line", group: "", load: () => import("./pages/cli_login.js") },
 ];
 
 /** @param {Page} page */

@@ -1,6 +1,7 @@
 // Changes of an instance's parameters, users and shape.
 import * as instances from "../api/instances.js";
 import * as format from "../core/format.js";
+import * as labelText from "../core/labels.js";
 import { h } from "../core/view.js";
 import { note, prose } from "../parts/basics.js";
 import { ask } from "../parts/form.js";
@@ -35,6 +36,31 @@ export const durability = (instance, done) =>
       return "Writes count by the new durability.";
     },
   });
+
+/** @param {Api.InstanceStatus} instance */
+export function labels(instance) {
+  const initial = labelText.textsOf(instance).join("\n");
+  ask(`Labels of ${instance.name}`, {
+    fields: [
+      {
+        name: "labels",
+        label: "Labels",
+        type: "lines",
+        optional: true,
+        mono: true,
+        initial,
+        placeholder: "team=shop",
+        hint: "One key=value on each line.",
+        check: labelText.problemOf,
+      },
+    ],
+    submit: "Save",
+    run: async (values) => {
+      const changed = labelText.changeOf(initial, String(values.labels));
+      if (Object.keys(changed).length > 0) await instances.change(instance.name, { labels: changed });
+    },
+  });
+}
 
 /**
  * Gives a parameter a value. For a mistyped name, the config server suggests the nearest one.

@@ -1,5 +1,5 @@
 // Requests about keys and values, and about what uses them.
-import { get, post } from "../core/api.js";
+import { get, post, remove } from "../core/api.js";
 
 /**
  * @param {string} name
@@ -39,3 +39,19 @@ export const closeClient = (name, client) => post("/v1/instances/{name}/clients/
 export const prefixes = (name, what) => post("/v1/instances/{name}/prefixes", { name }, what);
 export const hotKeys = (/** @type {string} */ name) => get("/v1/instances/{name}/hotkeys", { name, limit: 100 });
 export const bigKeys = (/** @type {string} */ name) => get("/v1/instances/{name}/bigkeys", { name, limit: 100 });
+/**
+ * @param {string} name
+ * @param {Api.NewSubscription} names
+ */
+export const subscribe = (name, names) => post("/v1/instances/{name}/subscriptions", { name }, names);
+/**
+ * @param {string} name
+ * @param {string} id
+ * @param {number} after
+ */
+export const messages = (name, id, after) => get("/v1/instances/{name}/subscriptions/{id}", { name, id, after });
+/**
+ * @param {string} name
+ * @param {string} id
+ */
+export const unsubscribe = (name, id) => remove("/v1/instances/{name}/subscriptions/{id}", { name, id });

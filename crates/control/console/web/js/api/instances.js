@@ -14,11 +14,6 @@ export const events = (what, signal) => get("/v1/events", what, signal);
 // ---- instances
 
 export const create = (/** @type {Api.CreateInstance} */ instance) => post("/v1/instances", {}, instance);
-/**
- * @param {Api.CreateInstance} instance
- * @param {Api.Source} source
- */
-export const follow = (instance, source) => post("/v1/imports", {}, { instance, source });
 export const cutover = (/** @type {string} */ name) => post("/v1/instances/{name}/cutover", { name }, {});
 /**
  * @param {string} name
@@ -49,6 +44,12 @@ export const failover = (name, request) => post("/v1/instances/{name}/failover",
  */
 export const drill = (name, request) => post("/v1/instances/{name}/drill", { name }, request);
 export const compare = (/** @type {string} */ name) => post("/v1/instances/{name}/verify", { name }, {});
+/**
+ * @param {string} name
+ * @param {{ process: string, lines: number, after?: string }} what
+ * @param {AbortSignal} [signal]
+ */
+export const logs = (name, what, signal) => get("/v1/instances/{name}/logs", { ...what, name }, signal);
 export const specs = () => get("/v1/specs");
 export const parameters = () => get("/v1/parameters");
 
@@ -118,5 +119,6 @@ export const invites = () => get("/v1/invites");
 export const invite = (seconds, hosts) => post("/v1/invites", {}, { seconds, hosts });
 export const withdraw = (/** @type {string} */ id) => remove("/v1/invites/{id}", { id });
 export const trust = () => get("/v1/trust");
+export const clientCa = () => get("/v1/trust/clients");
 export const clusterSettings = () => get("/v1/settings");
 export const changeClusterSettings = (/** @type {Api.Settings} */ change) => patch("/v1/settings", {}, change);

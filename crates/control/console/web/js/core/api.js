@@ -83,6 +83,8 @@ async function request(method, address, body, signal) {
       body: body === undefined ? undefined : JSON.stringify(body),
       signal: signal ? AbortSignal.any([signal, deadline]) : deadline,
       cache: "no-store",
+      // A page that closes can still end its subscription.
+      keepalive: method === "DELETE",
     });
   } catch (error) {
     if (signal?.aborted) throw error;

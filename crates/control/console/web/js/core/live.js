@@ -16,6 +16,7 @@ export class Feed {
   constructor(load, every) {
     this.load = load;
     this.every = every;
+    this.pauseFactor = PAUSE_FACTOR;
     /** @type {T | undefined} */
     this.value = undefined;
     /** @type {unknown} */
@@ -90,7 +91,7 @@ export class Feed {
     const pause = Math.min(PAUSE_MS_MAX, Math.max(1000, this.every) * 2 ** this.failures);
     if (this.failures > 0) this.later(pause);
     else if (this.every > 0)
-      this.later(Math.max(this.every, Math.min(PAUSE_MS_MAX, PAUSE_FACTOR * (Date.now() - begun))));
+      this.later(Math.max(this.every, Math.min(PAUSE_MS_MAX, this.pauseFactor * (Date.now() - begun))));
   }
 
   /** @param {number} ms */

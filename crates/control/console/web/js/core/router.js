@@ -87,9 +87,42 @@ function decode(text) {
   }
 }
 
+/** The key in the tab's storage for the page at which a sign-in with OpenID Connect began. */
+const RETURN = "pollux.return";
+
+/** The provider of OpenID Connect sends the browser back to the first page. `listen` then returns to the present page. */
+export function rememberPlace() {
+  try {
+    sessionStorage.setItem(RETURN, place().path + location.search);
+  } catch {
+    // Without storage, the user arrives at the first page.
+  }
+}
+
+function takeRememberedPlace() {
+  try {
+    const remembered = sessionStorage.getItem(RETURN);
+    sessionStorage.removeItem(RETURN);
+    return remembered;
+  } catch {
+    return null;
+  }
+}
+
+/** `#/cli-login?a=b` is another way to write the address of a page. */
+function resolveHash() {
+  if (location.hash.startsWith("#/")) history.replaceState(null, "", BASE + location.hash.slice(1));
+}
+
 /** Links to pages of the console do not load the document again. */
 export function listen() {
-  addEventListener("popstate", tell);
+  const remembered = takeRememberedPlace();
+  if (remembered && place().path === "/" && location.hash === "") history.replaceState(null, "", BASE + remembered);
+  resolveHash();
+  addEventListener("popstate", () => {
+    resolveHash();
+    tell();
+  });
   document.addEventListener("click", (event) => {
     const target = event.target instanceof Element ? event.target.closest("a[href]") : null;
     const isPlain = event.button === 0 && !event.metaKey && !event.ctrlKey && !event.shiftKey && !event.altKey;

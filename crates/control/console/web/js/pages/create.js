@@ -1,9 +1,12 @@
 // A new instance: empty, or with the data of a running server.
 import * as instances from "../api/instances.js";
 import { specText } from "../actions/settings.js";
+import * as tls from "../actions/tls.js";
+import { splitAddress } from "../core/address.js";
 import * as feeds from "../core/feeds.js";
 import { feed } from "../core/live.js";
 import { go, link } from "../core/router.js";
+import { seesData } from "../core/session.js";
 import { h, part } from "../core/view.js";
 import { section } from "../parts/basics.js";
 import { Form } from "../parts/form.js";
@@ -16,7 +19,9 @@ const PORT_FIRST = 6379;
 
 /** The next port that no instance has. */
 function nextPort() {
-  const taken = new Set((feeds.status.value?.instances ?? []).map((one) => Number(one.endpoint.split(":").at(-1))));
+  const taken = new Set(
+    (feeds.status.value?.instances ?? []).flatMap((one) => [splitAddress(one.endpoint).port, one.tls_port]),
+  );
   let port = PORT_FIRST;
   while (taken.has(port)) port += 1;
   return port;
@@ -28,6 +33,7 @@ function requestOf(values) {
   const params = {
     ...(values.password ? { requirepass: String(values.password) } : {}),
     ...(values.no_disk === true ? { persistence: "none" } : {}),
+    ...(values.tls === "off" ? {} : tls.changeOf(values, {}).set),
   };
   const common = {
     name: String(values.name),
@@ -53,17 +59,12 @@ export const Page = (self) => {
   feeds.status.use(self);
   const specs = feed(self, () => instances.specs());
   const create = async (/** @type {Values} */ values) => {
-    const request = requestOf(values);
-    const source = {
-      host: String(values.host),
-      port: Number(values.from_port),
-      user: String(values.user),
-      password: String(values.from_password),
-    };
-    const made = values.begin === "follow" ? await instances.follow(request, source) : await instances.create(request);
-    toast(`${made.name} is being created at ${made.endpoint}.`);
+    const made = await instances.create(requestOf(values));
+    toast(`${made.name} is being created.`);
     await feeds.status.now();
-    go(link("/instances/{name}", { name: made.name }));
+    const { name } = made;
+    if (values.begin === "migrate") go(link("/instances/{name}/migration", { name, start: true }));
+    else go(link("/instances/{name}", { name }));
   };
   return () => {
     const head = h("div", { class: "title" }, h("h1", null, "New instance"));
@@ -83,7 +84,13 @@ export const Page = (self) => {
 /** @typedef {import("../parts/form.js").Field} Field */
 
 /** @param {Api.Spec[]} specs */
-const fields = (specs) => [...nameFields(specs), ...sizeFields(), ...safetyFields(), ...dataFields()];
+const fields = (specs) => [
+  ...nameFields(specs),
+  ...sizeFields(),
+  ...safetyFields(),
+  ...tls.fields("off", {}),
+  ...dataFields(),
+];
 
 /**
  * @param {Api.Spec[]} specs
@@ -195,21 +202,19 @@ const safetyFields = () => [
 ];
 
 /** @returns {Field[]} */
-function dataFields() {
-  const follows = (/** @type {Values} */ { begin }) => begin === "follow";
-  return [
-    {
-      name: "begin",
-      label: "It begins",
-      type: "choice",
-      options: [
-        ["empty", "Empty"],
-        ["follow", "With the data of a running server", "It follows a Redis until you let it take its place."],
+const dataFields = () => [
+  {
+    name: "begin",
+    label: "It begins",
+    type: "choice",
+    options: [
+      ["empty", "Empty"],
+      [
+        "migrate",
+        "With the data of a running server",
+        "The next step starts a migration from Redis, Valkey or Redis Cluster. After the cutover you can still go back.",
       ],
-    },
-    { name: "host", label: "Host of that server", mono: true, when: follows },
-    { name: "from_port", label: "Its port", type: "number", min: 1, max: 65535, initial: "6379", when: follows },
-    { name: "user", label: "User there", optional: true, when: follows },
-    { name: "from_password", label: "Password there", type: "password", optional: true, when: follows },
-  ];
-}
+    ],
+    when: seesData,
+  },
+];

@@ -2,6 +2,7 @@
 import { autoscale, autoscalingText } from "../actions/growth.js";
 import * as actions from "../actions/instance.js";
 import * as change from "../actions/settings.js";
+import * as tls from "../actions/tls.js";
 import * as data from "../api/data.js";
 import * as instances from "../api/instances.js";
 import { fromText, quoted } from "../core/bytes.js";
@@ -11,6 +12,7 @@ import { feed } from "../core/live.js";
 import { may, obstacle, seesData } from "../core/session.js";
 import { h } from "../core/view.js";
 import { button, facts, note, prose, section, shown } from "../parts/basics.js";
+import { labels } from "../parts/labels.js";
 import { table } from "../parts/table.js";
 
 /** Rows of parameters with their default that are shown at first. The search finds the others. */
@@ -215,8 +217,10 @@ function shape(instance, settings, specs, again) {
     ),
     row("Durability", instance.durability, () => change.durability(instance, again)),
     row("Address", h("span", { class: "mono" }, instance.endpoint), () => change.port(instance)),
+    row("TLS", tls.modeOf(instance), settings ? () => tls.change(instance, settings.params, again) : null),
     row("Zones", change.zonesText(instance) || "any", () => change.zone(instance)),
     row("Moving address", change.vipText(instance), () => change.vip(instance)),
+    row("Labels", labels(instance) ?? "none", () => change.labels(instance)),
   ]);
 }
 

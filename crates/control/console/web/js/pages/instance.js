@@ -6,7 +6,7 @@ import * as format from "../core/format.js";
 import * as health from "../core/health.js";
 import { feed } from "../core/live.js";
 import { link } from "../core/router.js";
-import { isLimited, may } from "../core/session.js";
+import { isLimited, may, seesData } from "../core/session.js";
 import { h, part } from "../core/view.js";
 import { badge, button, facts, mark, meter, note, prose, section, when } from "../parts/basics.js";
 import { Charts } from "../parts/charts.js";
@@ -113,7 +113,11 @@ function underWay(instance) {
     );
   }
   if (restoring) return note("info", h("p", null, "It gets its data from a store, and serves nobody yet."));
-  if (instance.migration) return note("info", h("p", null, prose(`Migration: ${instance.migration.summary}`)));
+  if (instance.migration) {
+    const href = link("/instances/{name}/migration", { name: instance.name });
+    const more = seesData() ? h("p", null, h("a", { href }, "Lag, cutover and rollback")) : null;
+    return note("info", h("p", null, prose(`Migration: ${instance.migration.summary}`)), more);
+  }
   if (!source) return null;
   const differs = source.source_keys ? ` of ${format.count(source.source_keys)}` : "";
   return note(

@@ -1,17 +1,21 @@
 // All instances: one look tells whether all is well, and what to do where it is not.
 import * as operation from "../api/operation.js";
+import { addressOf } from "../core/address.js";
 import * as clock from "../core/clock.js";
 import * as feeds from "../core/feeds.js";
 import * as format from "../core/format.js";
 import * as health from "../core/health.js";
+import { textsOf } from "../core/labels.js";
 import { feed } from "../core/live.js";
-import { link } from "../core/router.js";
+import { roleOf } from "../core/migration.js";
+import { link, place, setQuery } from "../core/router.js";
 import { isLimited, mayForCluster } from "../core/session.js";
 import { h } from "../core/view.js";
 import { badge, empty, facts, mark, meter, prose, section, shown, tag, when } from "../parts/basics.js";
 import { NOW, now } from "../parts/figures.js";
 import { eventTable } from "../parts/happened.js";
 import { icon } from "../parts/icon.js";
+import { labels } from "../parts/labels.js";
 import { sparkline } from "../parts/sparkline.js";
 import { table } from "../parts/table.js";
 
@@ -194,7 +198,9 @@ function shape(instance) {
  */
 function instanceTable(instances, lines, latest) {
   const raised = (feeds.alarms.value?.raised ?? []).filter((alarm) => !alarm.silenced);
-  const rows = instances.map((instance) => ({
+  const label = place().query.get("label") ?? "";
+  const chosen = instances.filter((instance) => label === "" || textsOf(instance).includes(label));
+  const rows = chosen.map((instance) => ({
     instance,
     word: health.wordOf(instance, raised),
     now: now(latest, instance.name),
@@ -206,7 +212,10 @@ function instanceTable(instances, lines, latest) {
       label: "Instances",
       rows,
       key: ({ instance }) => instance.name,
-      text: ({ instance }) => `${instance.name} ${instance.endpoint} ${instance.edition}`,
+      text: ({ instance }) =>
+        `${instance.name} ${addressOf(instance)} ${instance.edition} ${textsOf(instance).join(" ")}`,
+      tools: labelFilter(instances, label),
+      empty: "No instance has this label.",
       find: "Find an instance",
       sort: [0, false],
       columns: [
@@ -221,8 +230,8 @@ function instanceTable(instances, lines, latest) {
         {
           title: "Address",
           class: "mono",
-          by: ({ instance }) => instance.endpoint,
-          show: ({ instance }) => instance.endpoint,
+          by: ({ instance }) => addressOf(instance),
+          show: ({ instance }) => [addressOf(instance), instance.tls_required ? tag("TLS") : null],
         },
         {
           title: "Size",
@@ -265,16 +274,35 @@ function instanceTable(instances, lines, latest) {
 }
 
 /**
+ * @param {Api.InstanceStatus[]} instances
+ * @param {string} chosen
+ */
+function labelFilter(instances, chosen) {
+  const all = [...new Set([chosen, ...instances.flatMap(textsOf)])].filter(Boolean).sort();
+  if (all.length === 0) return null;
+  const onchange = (/** @type {any} */ event) => setQuery({ label: event.target.value || null });
+  return h(
+    "select",
+    { "aria-label": "Label", value: chosen, onchange },
+    h("option", { value: "" }, "Any label"),
+    all.map((label) => h("option", { value: label, key: label }, label)),
+  );
+}
+
+/**
  * @param {Api.InstanceStatus} instance
  * @param {number} alarms
  */
-function nameOf({ name, restoring, scaling }, alarms) {
+function nameOf(instance, alarms) {
+  const { name, restoring, scaling } = instance;
   const raised = { class: "count look", href: link("/alarms", { instance: name }) };
   return [
     h("a", { href: link("/instances/{name}", { name }) }, name),
     restoring ? tag("gets its data") : null,
     scaling ? tag(`scales, ${scaling.percent} %`) : null,
     alarms > 0 ? h("a", raised, format.plural(alarms, "alarm")) : null,
+    roleOf(instance) ? tag(roleOf(instance)) : null,
+    labels(instance),
   ];
 }
 

@@ -1,5 +1,6 @@
 // Sign in: with a password, with a one-time link, or by OpenID Connect. Who came by a link can choose a password.
 import * as people from "../api/people.js";
+import { rememberPlace } from "../core/router.js";
 import { setSession } from "../core/session.js";
 import { h, part } from "../core/view.js";
 import { fault, loading, note } from "../parts/basics.js";
@@ -83,7 +84,11 @@ function waysIn(ways, error) {
   return [
     error ? fault(error) : null,
     ways.openid
-      ? h("a", { class: "button primary", href: people.OPENID_PATH, target: "_self" }, `Sign in with ${ways.openid}`)
+      ? h(
+          "a",
+          { class: "button primary", href: people.OPENID_PATH, target: "_self", onclick: rememberPlace },
+          `Sign in with ${ways.openid}`,
+        )
       : null,
     ways.openid && ways.password ? h("p", { class: "or" }, "or") : null,
     ways.password

@@ -1,6 +1,7 @@
 // Forms from a list of their fields. What is wrong is said beside the field, and what the config server says below all of them.
 import { explain } from "../core/api.js";
 import { refreshAll } from "../core/feeds.js";
+import * as format from "../core/format.js";
 import { h, part } from "../core/view.js";
 import { fault } from "./basics.js";
 import { openDialog } from "./dialog.js";
@@ -12,7 +13,7 @@ import { toast } from "./toast.js";
  * @typedef {object} Field
  * @property {string} name
  * @property {string} label
- * @property {"text" | "password" | "number" | "select" | "check" | "lines" | "choice" | "url" | "email"} [type]
+ * @property {"text" | "password" | "number" | "select" | "check" | "lines" | "choice" | "url" | "email" | "file"} [type]
  * @property {string | boolean} [initial]
  * @property {View.Child} [hint]
  * @property {string} [placeholder]
@@ -38,6 +39,9 @@ import { toast } from "./toast.js";
  * @property {(values: Values) => View.Child} [about] above the fields: what will happen
  * @property {(values: Values) => View.Child} [below] below the fields
  */
+
+/** The value of a file field is the text of the file, up to this size. */
+const FILE_BYTES_MAX = 64 << 10;
 
 let forms = 0;
 
@@ -223,6 +227,12 @@ function control(one, common, value, change) {
   if (one.type === "select") {
     const options = (one.options ?? []).map(([key, label]) => h("option", { value: key, key }, label));
     return h("select", { ...common, value, onchange: oninput }, options);
+  }
+  if (one.type === "file") {
+    const onchange = async (/** @type {any} */ event) =>
+      change(one.name, (await event.target.files[0]?.slice(0, FILE_BYTES_MAX).text()) ?? "");
+    const read = value ? h("p", { class: "hint" }, `Read ${format.bytes(String(value).length)}.`) : null;
+    return [h("input", { ...common, type: "file", onchange }), read];
   }
   if (one.type === "lines") {
     return h("textarea", {
