@@ -46,6 +46,8 @@ impl Tracking {
 impl Session<'_, '_> {
     /// Compares and repairs all keys while clients write, unless the source cannot prove its events.
     pub(super) fn compare_ahead(&mut self) -> Result<(), Halt> {
+        // A session that begins with this order has no positions yet.
+        self.settle()?;
         for attempt in 0..TRIES {
             self.begin_tracking()?;
             if self.tracking.is_err() {
