@@ -111,7 +111,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "gateway",
         ],
     ),
-    ("agent", &["base", "dial", "machine", "protocol", "api", "programs", "wire", "trust"]),
+    ("agent", &["base", "dial", "machine", "net", "protocol", "api", "programs", "wire", "trust"]),
     (
         "transfer",
         &[

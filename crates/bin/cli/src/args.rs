@@ -15,10 +15,12 @@ mod instance;
 mod log;
 mod log_point;
 pub(crate) mod login;
+pub(crate) mod logs;
 pub(crate) mod migrate;
 mod operation;
 mod recover;
 mod spec;
+pub(crate) mod tls;
 pub(crate) mod top;
 pub(crate) mod upgrade;
 pub(crate) mod user;
@@ -78,6 +80,8 @@ pub(crate) enum Command {
     Status(Status),
     /// Open a prompt for an instance, with its address, TLS and user
     Connect(login::Connect),
+    /// Show the logs of all nodes and proxies of an instance
+    Logs(logs::Logs),
     /// Sign in to a cluster, so that commands work from this machine with your own rights
     Login(login::Login),
     /// End the session of a login, and forget its context
@@ -298,6 +302,19 @@ pub(crate) enum Trust {
     Status {
         #[command(flatten)]
         at: Query,
+    },
+    /// Print the CA file that clients of instances need for TLS; replace that CA
+    #[command(
+        after_help = "Examples:\n  pollux trust ca > ca.pem\n  pollux trust ca --rotate begin > ca.pem\n  pollux trust ca --rotate finish\n\n\
+                            `begin` adds a new CA to the file. When all clients have that file, `finish` renews all certificates \
+                            and drops the old CA."
+    )]
+    Ca {
+        #[command(flatten)]
+        at: Query,
+        /// Take this step of a rotation
+        #[arg(long, value_name = "STEP", value_parser = ["begin", "finish"], ignore_case = true)]
+        rotate: Option<String>,
     },
     /// Replace the authority of the cluster, and with it all certificates; no connection is cut
     #[command(after_help = "Example:\n  pollux trust rotate\n\n\

@@ -16,7 +16,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("From another machine", &["login", "logout", "context"]),
     ("Instances", &["instance", "connect", "spec", "access", "operation"]),
     ("Data", &["backup", "restore", "migrate", "global"]),
-    ("Monitoring", &["health", "top", "events", "alarm", "notify", "audit", "log"]),
+    ("Monitoring", &["health", "top", "logs", "events", "alarm", "notify", "audit", "log"]),
     ("Cluster", &["host", "agent", "config", "zone", "upgrade", "drill", "user", "trust"]),
     ("This program", &["help", "version", "completion"]),
     ("Internal", &["node", "proxy", "transfer"]),

@@ -129,6 +129,7 @@ fn run(command: Command, at: &At) -> Result<()> {
             block_on(up::run(args))
         }
         Command::Status(args) => ask(at, operate::status(&args)),
+        Command::Logs(args) => ask(at, operate::logs(&args)),
         Command::Connect(args) => ask(at, operate::prompt(&args)),
         Command::Login(args) => block_on(operate::login(args)),
         Command::Logout(args) => block_on(operate::logout(args)),

@@ -1,6 +1,6 @@
 //! What a person reads: lines on standard output, JSON for programs, errors with a way out.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::UnixMs;
@@ -13,6 +13,11 @@ use serde::Serialize;
 /// Standard output is for JSON alone.
 static IS_FOR_JSON: AtomicBool = AtomicBool::new(false);
 
+/// The terminal shows a line of progress without a line break.
+static SHOWS_PROGRESS: AtomicBool = AtomicBool::new(false);
+/// Goes to the start of the line, and erases the line (ECMA-48).
+const ERASE_LINE: &str = "\r\x1b[K";
+
 /// From now on people are told on standard error, as a program reads what this command gives.
 pub(crate) fn keep_for_json() {
     IS_FOR_JSON.store(true, Ordering::Relaxed);
@@ -20,9 +25,37 @@ pub(crate) fn keep_for_json() {
 
 /// Writes one line.
 pub(crate) fn say(line: impl std::fmt::Display) {
+    try_say(line);
+}
+
+/// As [`say`]. Returns whether the output is still open.
+pub(crate) fn try_say(line: impl std::fmt::Display) -> bool {
     match IS_FOR_JSON.load(Ordering::Relaxed) {
         true => write_line(io::stderr().lock(), line),
         false => write_line(io::stdout().lock(), line),
+    }
+}
+
+/// Shows `text` in place of the last progress, until the next line is written. `false`: the output is no terminal.
+pub(crate) fn show_progress(text: &str) -> bool {
+    let is_terminal = io::stderr().is_terminal()
+        && (IS_FOR_JSON.load(Ordering::Relaxed) || io::stdout().is_terminal())
+        && std::env::var_os("TERM").is_none_or(|name| name != "dumb");
+    if is_terminal {
+        let columns = rustix::termios::tcgetwinsize(io::stderr()).map_or(0, |size| size.ws_col);
+        // A line that wraps cannot be erased.
+        let width = usize::from(if columns == 0 { 80 } else { columns }) - 1;
+        let line = String::from_iter(printable(&text.replace('\n', " ")).chars().take(width));
+        let _ = write!(io::stderr(), "{ERASE_LINE}{line}");
+        SHOWS_PROGRESS.store(true, Ordering::Relaxed);
+    }
+    is_terminal
+}
+
+/// Erases the line of [`show_progress`].
+pub(crate) fn end_progress() {
+    if SHOWS_PROGRESS.swap(false, Ordering::Relaxed) {
+        let _ = write!(io::stderr(), "{ERASE_LINE}");
     }
 }
 
@@ -44,8 +77,9 @@ pub(crate) fn say_error(line: impl std::fmt::Display) {
 
 /// Names and reasons come from other users, so control characters are escaped. A closed pipe or terminal (`pollux status | head -1`) is
 /// not an error.
-fn write_line(mut out: impl Write, line: impl std::fmt::Display) {
-    let _ = writeln!(out, "{}", printable(&line.to_string())).and_then(|()| out.flush());
+fn write_line(mut out: impl Write, line: impl std::fmt::Display) -> bool {
+    end_progress();
+    writeln!(out, "{}", printable(&line.to_string())).and_then(|()| out.flush()).is_ok()
 }
 
 /// An error with its causes on one line, each told once: many an error tells its cause itself.

@@ -10,9 +10,9 @@
 //! - The orders held are kept in a file, so that a restarted agent keeps its nodes alive although no
 //!   config server can be reached. They can do no harm: a mastership in them is for one process.
 
+mod options;
+
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,38 +25,40 @@ use api::{
 };
 use base::clock::{tick, unix_ms};
 use base::routes::Routes;
-use base::{ClusterId, NodeId, ProxyId, Tick};
-use programs::Programs;
+use base::{NodeId, ProxyId, Tick};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
-use trust::{IdentityError, Name};
+use trust::Name;
 
-use crate::basics::directory::{DirectoryLock, LockError, create_private, next_start};
+use crate::basics::directory::{DirectoryLock, create_private, next_start};
 use crate::basics::drill::Drills;
 use crate::basics::machine_id::machine_id;
 use crate::basics::ports::Ports;
 use crate::basics::task::{OwnTask, tell};
 use crate::control::held::HeldOrders;
 use crate::control::idle::Idleness;
+use crate::control::logs::LogReader;
 use crate::control::orders::{self, ORDERS_FILE};
 use crate::control::reports::Questions;
 use crate::control::upgrade::Upgrader;
-use crate::control::{config_backup, rediscovery};
+use crate::control::{config_backup, port};
 use crate::links::access::Rules;
 use crate::network::cut::Cuts;
 use crate::network::listeners::{self, Listeners};
+use crate::network::relay::Relays;
 use crate::network::vip::{self, Addresses, Brief};
 use crate::nodes::certificates::{Certificates, Wishes};
 use crate::nodes::client::Assignment;
+use crate::nodes::instance_certificates::InstanceCertificates;
 use crate::nodes::kept_writes::KeptWrites;
 use crate::nodes::supervisor::{self, Handle, Host, Instruction};
-use crate::processes::decide::Patience;
 use crate::proxies::Proxies;
 use crate::resources::disk_claims::DiskClaims;
 use crate::resources::isolation::Root;
 use crate::resources::running::{Observers, Running};
 use crate::workers::companions::Companions;
 use crate::workers::transfers::Transfers;
+pub use options::{Options, RunError, Stop};
 
 /// Least pause between two reports, so that a busy host does not flood the config server.
 const PACE: Duration = Duration::from_millis(10);
@@ -71,74 +73,6 @@ const HANDOVER_MAX: Duration = Duration::from_secs(6);
 const FAREWELL: Duration = Duration::from_millis(300);
 
 const TRANSFER_LOG: &str = "transfer.log";
-
-/// How to run.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// The agent's own directory.
-    pub dir: PathBuf,
-    /// Holds a directory for each node.
-    pub nodes_dir: PathBuf,
-    /// Holds a directory for each proxy.
-    pub proxies_dir: PathBuf,
-    /// The directory of the host, in which all others are.
-    pub host_dir: PathBuf,
-    /// Name of this host: 1..=64 of `[a-z0-9.-]`.
-    pub host: String,
-    pub cluster: ClusterId,
-    pub secret: String,
-    /// `host:port` of the config servers.
-    pub config_servers: Vec<String>,
-    /// See [`Client::seeded`].
-    pub seeds: Vec<String>,
-    /// The program whose commands `node` and `proxy` are a data node and a proxy.
-    pub binary: PathBuf,
-    /// Address on which nodes listen for each other.
-    pub listen: IpAddr,
-    /// The ports of the agent and its nodes. `None`: any free ports.
-    pub ports: Option<RangeInclusive<u16>>,
-    /// Where the host stands: its zone and its region, if they are known.
-    pub zone: String,
-    pub region: String,
-    pub patience: Patience,
-    /// File with the certificates of the authorities that this host believes (PEM), kept up to date for other programs.
-    /// `None`: all links are plain.
-    pub authorities: Option<PathBuf>,
-    /// The control group of this process, with all that is in it, belongs to this cluster: instances are kept apart by groups
-    /// below it.
-    pub owns_cgroup: bool,
-    /// `None`: the agent is not a process of its own, and cannot be upgraded.
-    pub programs: Option<Arc<Programs>>,
-}
-
-/// What the owner of the agent wants of it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Stop {
-    #[default]
-    No,
-    /// End, and leave nodes and proxies running for the next agent.
-    Leave,
-    /// End all proxies and nodes cleanly, then end.
-    Drain,
-}
-
-/// Why the agent cannot run.
-#[derive(Debug, thiserror::Error)]
-pub enum RunError {
-    #[error(transparent)]
-    Lock(#[from] LockError),
-    #[error("cannot use {path}")]
-    Directory { path: PathBuf, source: io::Error },
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    #[error("{path} was written for cluster {found}, not for {expected}")]
-    ForeignDirectory { path: PathBuf, found: ClusterId, expected: ClusterId },
-    /// Its nodes have ended; their data was left where it is.
-    #[error(
-        "this host was removed from the cluster, and its nodes have ended; to join again, it needs a new token and a new --dir"
-    )]
-    Removed,
-}
 
 /// Runs until `stop` says otherwise.
 pub async fn run(options: Options, mut stop: watch::Receiver<Stop>) -> Result<(), RunError> {
@@ -171,11 +105,11 @@ pub async fn run(options: Options, mut stop: watch::Receiver<Stop>) -> Result<()
         let wishes = agent.wishes.subscribe();
         OwnTask::spawn(certificates.keep(Arc::clone(&client), wishes))
     });
-    let ear = rediscovery::open(&options.dir, options.listen, agent.host.ports.of_agent()).await;
-    agent.place.port = ear.as_ref().and_then(|ear| Some(ear.local_addr().ok()?.port()));
-    let secret = options.secret.clone();
-    let hearing = rediscovery::listen(ear, Arc::clone(&client), options.cluster, secret);
-    let _hearing = OwnTask::spawn(hearing);
+    let listener = port::open(&options.dir, options.listen, agent.host.ports.of_agent()).await;
+    agent.place.port = listener.as_ref().and_then(|it| Some(it.local_addr().ok()?.port()));
+    let secret = options.secret.as_str().into();
+    let _port =
+        OwnTask::spawn(port::listen(listener, Arc::clone(&client), options.cluster, secret));
     // Where the cluster has an authority its keys are in the backup, and they stay with the config servers.
     let _copying = options.authorities.is_none().then(|| {
         let revision = agent.revision.subscribe();
@@ -183,6 +117,7 @@ pub async fn run(options: Options, mut stop: watch::Receiver<Stop>) -> Result<()
     });
     agent.find_nodes().map_err(failed(&options.nodes_dir))?;
     agent.proxies.find().map_err(failed(&options.proxies_dir))?;
+    agent.tend_relays();
     agent.instruct();
     loop {
         let mode = *stop.borrow_and_update();
@@ -245,6 +180,8 @@ struct Keepers {
     cuts: Cuts,
     addresses: Addresses,
     listeners: Listeners,
+    relays: Relays,
+    instance_certificates: Arc<InstanceCertificates>,
     transfers: Transfers,
     disk_claims: DiskClaims,
     kept_writes: KeptWrites,
@@ -253,6 +190,7 @@ struct Keepers {
     upgrader: Option<Upgrader>,
     questions: Questions<Answer>,
     held: HeldOrders,
+    logs: LogReader,
     idleness: Idleness,
     /// When the config servers last gave orders.
     heard: Tick,
@@ -310,7 +248,7 @@ impl Keepers {
             start,
             seq: 0,
             revision: watch::Sender::new(0),
-            orders: orders.map(|orders| orders::at_address(orders, options.listen)),
+            orders: None,
             leases: Vec::new(),
             routes: BTreeMap::new(),
             access: Rules::open(&options.dir),
@@ -322,6 +260,11 @@ impl Keepers {
             cuts: Cuts::begin(&options.dir, options.cluster, options.listen),
             addresses: Addresses::open(Arc::clone(&host)),
             listeners: Listeners::default(),
+            relays: Relays::new(options.secret.clone(), options.listen),
+            instance_certificates: Arc::new(InstanceCertificates::open(
+                &options.dir,
+                &options.host,
+            )),
             transfers: Transfers::begin(Arc::clone(&host)),
             disk_claims: DiskClaims::begin(options.nodes_dir.clone()),
             kept_writes: KeptWrites::new(&options.host_dir),
@@ -331,13 +274,31 @@ impl Keepers {
             host,
             questions: Questions::new(),
             held: HeldOrders::default(),
+            logs: LogReader::default(),
             idleness: Idleness::default(),
             heard: Tick(0),
             is_removed: false,
             trouble: None,
         };
-        keepers.renew_routes();
+        if let Some(orders) = orders {
+            keepers.hold(orders);
+        }
         keepers
+    }
+
+    /// Makes these orders the present orders, with what only this host knows.
+    fn hold(&mut self, orders: HostOrders) {
+        let mut orders = orders::at_address(orders, self.host.listen);
+        self.instance_certificates.adopt(&mut orders);
+        self.orders = Some(orders);
+        self.renew_routes();
+    }
+
+    /// Comes before [`Keepers::instruct`], because a new master or proxy needs the port of a relay.
+    fn tend_relays(&mut self) {
+        let is_there = self.draining == Draining::No && self.drills.outage(unix_ms()).is_none();
+        let orders = self.orders.as_ref().filter(|_| is_there);
+        self.relays.instruct(orders.map_or(&[], |orders| &orders.endpoints.relays));
     }
 
     /// Keepers for what is ordered and for every directory that is a node's.
@@ -494,10 +455,12 @@ impl Keepers {
     /// As if the host had lost its power: nothing runs, and nobody hears of it.
     async fn be_gone(&mut self, left: Duration) {
         tracing::warn!(?left, "a drill: this host is as good as gone");
+        self.tend_relays();
         self.instruct();
         self.observers.tell(None);
         sleep(left).await;
         tracing::warn!("the drill is over for this host");
+        self.tend_relays();
         self.instruct();
     }
 
@@ -506,7 +469,7 @@ impl Keepers {
         self.seq += 1;
         let reports = self.keepers.values().map(|handle| handle.report.borrow());
         let own = reports.filter_map(|report| report.as_ref().map(listeners::sockets)).flatten();
-        self.listeners.look(own.chain(self.proxies.sockets()), tick());
+        self.listeners.look(own.chain(self.proxies.sockets()).chain(self.relays.sockets()), tick());
         let mut report = self.report();
         self.disk_claims.note(&report.nodes);
         let running = self.running(&report);
@@ -514,7 +477,9 @@ impl Keepers {
         self.observers.tell(Some(running));
         let is_renewal = self.draining == Draining::No && self.idleness.judge(&mut report);
         let nonces = report.renewal().nonces;
-        self.questions.ask(self.seq, self.held.send(Arc::clone(client), report, is_renewal));
+        let certificates = Arc::clone(&self.instance_certificates);
+        self.questions
+            .ask(self.seq, self.held.send(Arc::clone(client), certificates, report, is_renewal));
         nonces
     }
 
@@ -698,6 +663,7 @@ impl Keepers {
             tracing::error!(%error, "a drill is left out: it could not be written down");
         }
         self.cuts.order(orders.drill.as_ref());
+        self.logs.instruct(&self.host, std::mem::take(&mut orders.logs));
         if let Some(upgrader) = &mut self.upgrader {
             upgrader.receive(orders.program.clone());
         }
@@ -715,8 +681,12 @@ impl Keepers {
         }
         self.revision
             .send_if_modified(|known| std::mem::replace(known, orders.revision) != orders.revision);
-        self.orders = Some(orders::at_address(orders, self.host.listen));
-        self.renew_routes();
+        let held_relays = self.orders.as_ref().map(|held| &held.endpoints.relays);
+        let has_other_relays = held_relays != Some(&orders.endpoints.relays);
+        self.hold(orders);
+        if has_other_relays {
+            self.tend_relays();
+        }
         self.instruct();
         true
     }
@@ -756,6 +726,7 @@ impl Keepers {
     async fn drain(&mut self, client: &Arc<Client>) {
         for step in [Draining::Proxies, Draining::Masters, Draining::All] {
             self.draining = step;
+            self.tend_relays();
             self.instruct();
             while !self.is_drained(step) {
                 self.exchange(client).await;

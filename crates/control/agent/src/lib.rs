@@ -3,7 +3,7 @@
 //! ```text
 //!   host ------------- the loop: a report goes to the config servers, and orders come back
 //!    |- control ------ reports and orders, the backup of the config servers, programs for upgrades
-//!    |- network ------ virtual IP addresses, ports of other programs, cuts in drills
+//!    |- network ------ virtual IP addresses, relays, ports of other programs, cuts in drills
 //!    |- nodes -------- a supervisor for each node
 //!    |- proxies ------ a supervisor for each proxy
 //!    |- workers ------ archives, backups, restores, migrations, links to other regions

@@ -13,6 +13,7 @@
 //! - Every check of a password or a link counts against the rate limit of the caller's address.
 
 mod actor;
+pub mod approvals;
 mod attempts;
 pub mod claim;
 pub mod openid;

@@ -7,6 +7,7 @@ use api::{ApiError, AuditEntry, SESSION_COOKIE};
 use base::{ClusterId, clock};
 
 use crate::actor::Actor;
+use crate::approvals::Approvals;
 use crate::attempts::{Attempts, Source, too_often};
 use crate::openid::provider::MetadataCache;
 use crate::passwords::Passwords;
@@ -22,6 +23,7 @@ pub struct Auth {
     pub(crate) is_encrypted: bool,
     attempts: Mutex<Attempts>,
     pub(crate) passwords: Passwords,
+    pub(crate) approvals: Approvals,
     pub(crate) provider_metadata: MetadataCache,
     /// A commit that records the use of a session is in progress.
     pub(crate) is_recording_use: AtomicBool,
@@ -42,6 +44,7 @@ impl Auth {
             is_encrypted,
             attempts: Mutex::default(),
             passwords: Passwords::default(),
+            approvals: Approvals::default(),
             provider_metadata: MetadataCache::default(),
             is_recording_use: AtomicBool::new(false),
         })

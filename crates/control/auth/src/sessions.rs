@@ -4,6 +4,7 @@
 //!   name, password -> rate limit -> Argon2 --+
 //!   link -----------> rate limit ------------+-> commit SignIn -> cookie with 256 random bits; the state keeps its hash
 //!   ID token (openid/) ----------------------+
+//!   approval (approvals.rs) -----------------+
 //! ```
 
 use std::cmp::Reverse;
@@ -24,13 +25,19 @@ const COOKIE_SECONDS: u64 = 7 * 86_400;
 /// The digits of a session's hash that serve as its public id.
 const ID_DIGITS: usize = 16;
 
-/// Signs in with a password or a link. Returns the `Set-Cookie` value and the new session.
+/// Signs in with a password, a link or an approval. Returns the `Set-Cookie` value and the new session.
 pub async fn sign_in(
     auth: &Auth,
     actor: &Actor,
     request: SignIn,
 ) -> Result<(String, SessionStatus), ApiError> {
     let (who, how, proven) = match request.link.is_empty() {
+        // The caller asks until the code is approved, so a refusal is no failed attempt. Nobody can guess a code of 64 bits.
+        true if !request.approval.is_empty() => {
+            auth.server.leader_state()?;
+            let (who, proof) = auth.approvals.take(&request.approval)?;
+            (who, "with an approval in the console", Ok(proof))
+        }
         true => {
             let name = request.name.trim().to_ascii_lowercase();
             let proven = by_password(auth, actor, &name, request.password).await;

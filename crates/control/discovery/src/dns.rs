@@ -334,7 +334,7 @@ impl Records<'_> {
 
     fn master(&self, instance: &str) -> Option<Master> {
         let is_known = self.doubt.as_ref().is_none_or(|freshness| freshness.knows(instance));
-        view::master(self.state, instance, &self.here).filter(|_| is_known)
+        view::master(self.state, instance, view::Viewer::plain(&self.here)).filter(|_| is_known)
     }
 
     fn service(&self, kind: RecordType, labels: &[String], port: u16) -> Option<RData> {

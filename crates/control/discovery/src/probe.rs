@@ -26,6 +26,8 @@ const PROBE_EVERY: Duration = Duration::from_millis(500);
 const ANSWER: Duration = Duration::from_secs(1);
 /// Instances that are probed at the same time.
 const PROBES_MAX: usize = 64;
+/// The first byte with which a TLS port answers plain text (RFC 8446, section 5.1).
+const TLS_ALERT: u8 = 21;
 
 /// Runs until the task is aborted. Probes begin before the last confirmation expires, so that clients see no gap.
 pub(crate) async fn watch_masters(
@@ -37,7 +39,7 @@ pub(crate) async fn watch_masters(
         let is_confirmed = freshness.borrow().age().is_some_and(|age| age < AGE_MAX / 2);
         let masters = match is_confirmed {
             true => Vec::new(),
-            false => view::masters(&server.state(), "127.0.0.1"),
+            false => view::masters(&server.state(), view::Viewer::plain("127.0.0.1")),
         };
         let probes = stream::iter(masters).map(probe).buffer_unordered(PROBES_MAX);
         let found: Vec<Option<(String, Tick)>> = probes.collect().await;
@@ -52,8 +54,8 @@ async fn probe(master: Master) -> Option<(String, Tick)> {
     for address in master.addresses() {
         let asked = clock::tick();
         let reply = timeout(ANSWER, ping((address.ip.as_str(), address.port))).await;
-        // An error such as NOAUTH shows as well that the process is not frozen.
-        if let Some([b'+' | b'-', ..]) = reply.ok().flatten().as_deref() {
+        // An error such as NOAUTH shows as well that the process is not frozen, and so does an alert of TLS.
+        if let Some([b'+' | b'-' | TLS_ALERT, ..]) = reply.ok().flatten().as_deref() {
             return Some((master.name.clone(), asked));
         }
     }

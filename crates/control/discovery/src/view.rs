@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use api::{Edition, EventKind};
 use base::NodeId;
+use planner::placement::addresses::is_tls_only;
 use planner::state::{Instance, Mastership, Shard, State};
 
 /// An address for clients, in Sentinel's format.
@@ -18,6 +19,27 @@ pub(crate) struct Address {
 impl std::fmt::Display for Address {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} {}", self.ip, self.port)
+    }
+}
+
+/// The properties of a client that decide which addresses it gets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Viewer<'a> {
+    /// The address at which the client reached this server.
+    pub(crate) here: &'a str,
+    pub(crate) has_tls: bool,
+}
+
+impl<'a> Viewer<'a> {
+    pub(crate) fn plain(here: &'a str) -> Viewer<'a> {
+        Viewer { here, has_tls: false }
+    }
+
+    /// The address of an endpoint, with the TLS port if the client uses TLS or must use TLS.
+    fn reach(self, instance: &Instance, bound: &str, node: Option<&str>) -> Option<Address> {
+        let address = reachable(bound, node, self.here)?;
+        let tls_port = instance.tls_port().filter(|_| self.has_tls || is_tls_only(instance));
+        Some(Address { port: tls_port.unwrap_or(address.port), ..address })
     }
 }
 
@@ -98,22 +120,22 @@ pub(crate) fn choose_proxy(proxies: &[Address], client: IpAddr) -> Option<&Addre
     proxies.iter().max_by_key(|proxy| format!("{} {proxy}", plain(client)).bytes().fold(0, mix))
 }
 
-/// All instances, by name. `here` is the address at which the client reached this server.
-pub(crate) fn masters(state: &State, here: &str) -> Vec<Master> {
-    state.instances.values().filter_map(|instance| master_of(state, instance, here)).collect()
+/// All instances, by name.
+pub(crate) fn masters(state: &State, viewer: Viewer<'_>) -> Vec<Master> {
+    state.instances.values().filter_map(|instance| master_of(state, instance, viewer)).collect()
 }
 
-pub(crate) fn master(state: &State, name: &str, here: &str) -> Option<Master> {
-    master_of(state, state.instances.get(name)?, here)
+pub(crate) fn master(state: &State, name: &str, viewer: Viewer<'_>) -> Option<Master> {
+    master_of(state, state.instances.get(name)?, viewer)
 }
 
-fn master_of(state: &State, instance: &Instance, here: &str) -> Option<Master> {
+fn master_of(state: &State, instance: &Instance, viewer: Viewer<'_>) -> Option<Master> {
     // An instance that will replace another instance has only a temporary name.
     if instance.deleting || state.replacing.contains_key(&instance.name) {
         return None;
     }
     if instance.edition == Edition::Cluster {
-        return behind_proxies(state, instance, here);
+        return behind_proxies(state, instance, viewer);
     }
     let shard = state.shards.get(instance.shards.first()?)?;
     let node = shard.master();
@@ -121,21 +143,21 @@ fn master_of(state: &State, instance: &Instance, here: &str) -> Option<Master> {
     let is_ending = matches!(shard.mastership, Mastership::Ending { .. });
     Some(Master {
         name: instance.name.clone(),
-        address: endpoint(state, instance, holder, here)?,
+        address: endpoint(state, instance, holder, viewer)?,
         proxies: Vec::new(),
         node,
         epoch: shard.epoch.0,
         is_moving: is_ending || shard.switchover.is_some(),
         down_since: if node.is_none() { down_since(state, shard) } else { None },
-        replicas: replicas(state, shard, holder, here),
+        replicas: replicas(state, shard, holder, viewer.here),
     })
 }
 
 /// Sentinel clients see a proxy as the master, and see nothing of the shards.
-fn behind_proxies(state: &State, instance: &Instance, here: &str) -> Option<Master> {
+fn behind_proxies(state: &State, instance: &Instance, viewer: Viewer<'_>) -> Option<Master> {
     let endpoints = state.proxy_endpoints(instance);
     let proxies: Vec<Address> =
-        endpoints.iter().filter_map(|endpoint| reachable(endpoint, None, here)).collect();
+        endpoints.iter().filter_map(|endpoint| viewer.reach(instance, endpoint, None)).collect();
     let is_served = state.proxies_of(&instance.name).any(|proxy| proxy.serves);
     let shards = || instance.shards.iter().filter_map(|id| state.shards.get(id));
     Some(Master {
@@ -155,14 +177,14 @@ pub(crate) fn endpoint(
     state: &State,
     instance: &Instance,
     node: Option<NodeId>,
-    here: &str,
+    viewer: Viewer<'_>,
 ) -> Option<Address> {
     let node = node.and_then(|node| state.nodes.get(&node));
     let bound = match node {
         Some(node) => state.endpoint_on(instance, &node.host),
         None => state.endpoints(instance).into_iter().next()?,
     };
-    reachable(&bound, node.and_then(|node| node.address.as_deref()), here)
+    viewer.reach(instance, &bound, node.and_then(|node| node.address.as_deref()))
 }
 
 fn replicas(state: &State, shard: &Shard, holder: Option<NodeId>, here: &str) -> Vec<Replica> {

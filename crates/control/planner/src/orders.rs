@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use api::{
-    ArchivePlace, HostOrders, HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role,
-    Seed, TrustOrder,
+    ArchivePlace, EndpointOrders, HostOrders, HostReport, NodeOrder, NodeReport, ProcessState,
+    ProxyOrder, Role, Seed, TrustOrder,
 };
 use base::{NodeId, Tick};
 use protocol::parameters::capability_of;
@@ -56,6 +56,14 @@ pub fn answer(
         jobs: observed.work.tasks_of(host),
         archived: backups::needs(desired, observed, host),
         ..HostOrders::new(report.cluster, desired.revision)
+    }
+}
+
+/// The relays and the certificates of a host. `zone`: the DNS zone of the config servers.
+pub fn for_endpoints(desired: &State, host: &str, zone: Option<&str>) -> EndpointOrders {
+    EndpointOrders {
+        relays: crate::placement::relays::orders(desired, host),
+        certificates: crate::certificates::instances::orders(desired, host, zone),
     }
 }
 

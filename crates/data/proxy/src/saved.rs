@@ -39,7 +39,7 @@ pub(crate) struct SavedClient {
     pub(crate) level: u32,
     pub(crate) id: u64,
     /// The client's address, and the address that it has called. The socket of a relayed client has other addresses.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) addresses: Option<(SocketAddr, SocketAddr)>,
     pub(crate) user: Hex,
     pub(crate) has_logged_in: bool,

@@ -21,6 +21,7 @@ use trust::{CertificateStatus, Name};
 use super::access::AccessRules;
 use super::backup::{ArchiveOrder, LogNeed, Seed, TransferJob};
 use super::drill::{CutReport, DrillOrder};
+use super::endpoint::EndpointOrders;
 use super::join::Place;
 use super::proxy::ProxyReport;
 use super::upgrade::{ProgramOrder, ProgramReport};
@@ -366,7 +367,9 @@ pub struct HostOrders {
     pub nodes: Vec<NodeOrder>,
     #[serde(default)]
     pub proxies: Vec<ProxyOrder>,
-    /// Names the content of `nodes`. If the report has named this version in `held_nodes`, the list is sent empty.
+    #[serde(default)]
+    pub endpoints: EndpointOrders,
+    /// Names the content of `nodes` and `endpoints`. If the report has named this version in `held_nodes`, both are sent empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes_version: Option<u64>,
     /// The address of the host for which these orders were made. `None`: the config server is older than 0.4.0.
@@ -407,6 +410,9 @@ pub struct HostOrders {
     /// Nodes that are to tell their top keys, each with the number of the question; not part of the revision either.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub top_keys: BTreeMap<NodeId, u64>,
+    /// Logs that users want to read; not part of the revision either.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub logs: Vec<crate::LogQuestion>,
     /// The config servers know of no node with a number from this to that, though there may be some: such a node goes on as it was
     /// ordered last, and is reported.
     #[serde(default)]
@@ -451,6 +457,7 @@ impl HostOrders {
             cluster,
             secret: String::new(),
             nodes: Vec::new(),
+            endpoints: EndpointOrders::default(),
             nodes_version: None,
             proxies: Vec::new(),
             address: None,
@@ -465,6 +472,7 @@ impl HostOrders {
             leases: Vec::new(),
             drill: None,
             top_keys: BTreeMap::new(),
+            logs: Vec::new(),
             unknown_nodes: None,
             jobs: Vec::new(),
             archived: BTreeMap::new(),

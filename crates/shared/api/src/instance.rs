@@ -88,6 +88,9 @@ pub struct ChangeInstance {
     pub unset: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<ChangeUser>,
+    /// Labels that are to have these values; `null` removes a label.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, Option<String>>,
     /// Who asks for other settings, for their history.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub by: String,
@@ -158,7 +161,7 @@ pub const PROXIES_DEFAULT: u16 = 2;
 /// Parameters of an instance: enough for every one that `redis.conf` knows.
 const PARAMS_COUNT_MAX: usize = 512;
 /// Longest name or value of a parameter.
-const PARAM_BYTES_MAX: usize = 4096;
+const PARAM_BYTES_MAX: usize = 16 << 10;
 
 impl CreateInstance {
     /// Checks what can be checked without knowing the cluster. Returns the number of replicas a shard.

@@ -23,6 +23,7 @@ mod capacity;
 #[cfg(feature = "client")]
 pub mod client;
 mod drill;
+mod endpoint;
 mod error;
 mod event;
 mod global;
@@ -31,6 +32,7 @@ mod host;
 mod import;
 mod instance;
 mod join;
+mod logs;
 mod lost;
 pub mod majority;
 mod metrics;
@@ -38,6 +40,7 @@ mod migration;
 mod operation;
 mod people;
 pub mod progress;
+pub mod proof;
 mod proxy;
 mod recovery;
 pub mod routes;
@@ -74,15 +77,15 @@ pub use backup::{
     RestoreRequest, Restored, Restoring, SHARED, Seed, ShardPlan, Target, TargetNode, TransferJob,
     TransferReport, TransferTask, Undelete, is_shared,
 };
-pub use browse::{
-    Bytes, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest, CutItem,
-    DeleteKeys, FindPrefixes, HashItem, Items, JsonItem, KeyInfo, KeyPage, KeysDeleted, ListItem,
-    Prefix, Prefixes, Reply, ScoredItem, SlowCommand, StreamGroup, StreamItem, ValuePage,
-};
+pub use browse::*;
 pub use capacity::{Capacity, Evenness, Handover, Loss, NodeMove, RebalancePlan, RebalanceRequest};
 pub use drill::{
     CutObstacle, CutReport, CutResult, DrillKind, DrillOrder, DrillPlan, DrillRequest, NetworkCut,
     Victim,
+};
+pub use endpoint::{
+    ANY_TLS_PORT, CertificateOrder, ClientCa, EndpointOrders, InstanceCertificate,
+    InstanceCertificateRequest, RelayOrder, RelayTarget, RotateClientCa,
 };
 pub use error::{ApiError, ErrorCode};
 pub use event::{Candidate, Cause, Event, EventKind, MoveRecord, PhaseTiming, Sample};
@@ -109,23 +112,17 @@ pub use join::{
     JoinRequest, JoiningHost, MACHINE_HEADER, NAME_BYTES_MAX, NoToken, Place, ServerAdded, Token,
     is_name,
 };
+pub use logs::{LOG_LINES_MAX, LogAnswer, LogLine, LogPart, LogQuestion, Logs};
 pub use lost::{ArchivedShard, RestoreShard, ShardRestored};
 pub use metrics::{
     LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample, Series, TopKeysAnswer,
 };
-pub use migration::{
-    ADDRESSES_COUNT_MAX, CANNOT_HOLD, ChangeMigration, CopyOptions, FinishMigration, KeyComparison,
-    KeyList, KeyNote, LACKS_TYPE, LOGIN_REFUSED, MigrationConsequences, MigrationFinished,
-    MigrationGoal, MigrationLogin, MigrationMaster, MigrationOrder, MigrationPlan,
-    MigrationProblem, MigrationProgress, MigrationStage, MigrationStatus, MigrationSwitched,
-    MigrationWork, OldServer, SURVEY_MS_MAX, ServerTls, ServerUse, SetMigrationLogin,
-    StartMigration, Survey, SwitchMigration, VerifyMigration, is_login_refused,
-};
+pub use migration::*;
 pub use operation::{OperationKind, OperationState, OperationStatus};
 pub use people::{
-    ApiToken, BY_HEADER, CSRF_HEADER, ChangePerson, CreateLink, CreateToken, Link, OpenId,
-    OpenSession, Person, PersonRole, SESSION_COOKIE, SessionStatus, SignIn, SignInWays,
-    TokenCreated, is_person_name,
+    ApiToken, Approval, BY_HEADER, CSRF_HEADER, ChangePerson, CreateLink, CreateToken, Link,
+    OpenId, OpenSession, Person, PersonRole, SESSION_COOKIE, SessionStatus, SignIn, SignInWays,
+    TokenCreated, approval_code, is_person_name,
 };
 // The REST API passes on what nodes and proxies report.
 pub use protocol::message::*;

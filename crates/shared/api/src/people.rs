@@ -106,7 +106,7 @@ impl std::fmt::Debug for ChangePerson {
     }
 }
 
-/// Body of `POST /v1/session`: a name and a password, or a link.
+/// Body of `POST /v1/session`: a name and a password, a link, or the secret of an approval.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SignIn {
@@ -117,6 +117,22 @@ pub struct SignIn {
     /// The secret part of a one-time link; name and password are empty then.
     #[serde(default)]
     pub link: String,
+    /// A random secret of the caller. The answer is 404 until a user has [approved](Approval) the code of this secret.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub approval: String,
+}
+
+/// Body of `POST /v1/session/approvals`: the program that shows this code may begin one session as the caller.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Approval {
+    pub code: String,
+}
+
+/// The code that a user copies from the command line to the console. The code does not reveal the secret.
+pub fn approval_code(secret: &str) -> String {
+    let digits = crate::proof::prove(secret, "approval").to_ascii_uppercase();
+    [&digits[..4], &digits[4..8], &digits[8..12], &digits[12..16]].join("-")
 }
 
 impl std::fmt::Debug for SignIn {

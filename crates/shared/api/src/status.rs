@@ -71,9 +71,22 @@ pub struct InstanceStatus {
     /// Where they would find it if another node were master, or the other proxies; `endpoint` is one of them.
     #[serde(default)]
     pub endpoints: Vec<String>,
+    /// All addresses that lead to the instance, wherever its master is. Each address lasts as long as its host.
+    /// Empty: the endpoint is the same on all hosts, or hosts pass no connections on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<SocketAddr>,
     /// The port for clients with TLS, at the address of the endpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_port: Option<u16>,
+    /// Clients without TLS are refused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tls_required: bool,
+    /// The certificate is signed by the CA of `GET /v1/trust/clients`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tls_by_cluster: bool,
+    /// Names and values that users have given to the instance. They have no effect.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// What an acknowledged write has survived. It is so when all shards are `durable`.
     #[serde(default)]
     pub durability: Durability,

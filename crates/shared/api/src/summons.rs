@@ -6,7 +6,8 @@
 use base::ClusterId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
+
+use crate::proof::{is_proven, prove};
 
 /// See the module.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -20,32 +21,19 @@ pub struct Summons {
 
 impl Summons {
     pub fn new(cluster: ClusterId, secret: &str, config_servers: Vec<String>) -> Summons {
-        let proof = prove(cluster, secret, &config_servers);
+        let proof = prove(secret, &text(cluster, &config_servers));
         Summons { cluster, config_servers, proof }
     }
 
     /// Where the config servers are, if this is from one of the same cluster.
     pub fn config_servers(self, cluster: ClusterId, secret: &str) -> Option<Vec<String>> {
-        let proof = prove(cluster, secret, &self.config_servers);
-        let differences =
-            proof.bytes().zip(self.proof.bytes()).fold(0, |all, (a, b)| all | (a ^ b));
-        let is_proven = proof.len() == self.proof.len() && std::hint::black_box(differences) == 0;
+        let is_proven = is_proven(secret, &text(cluster, &self.config_servers), &self.proof);
         (is_proven && self.cluster == cluster).then_some(self.config_servers)
     }
 }
 
-/// RFC 2104, with the hash of the secret as the key.
-fn prove(cluster: ClusterId, secret: &str, config_servers: &[String]) -> String {
-    let text = format!("pollux summons {cluster} {}", config_servers.join(" "));
-    let key = Sha256::digest(secret.as_bytes());
-    let pad = |byte: u8| {
-        let mut block = [byte; 64];
-        block.iter_mut().zip(key.iter()).for_each(|(pad, key)| *pad ^= key);
-        block
-    };
-    let inner = Sha256::new().chain_update(pad(0x36)).chain_update(text).finalize();
-    let outer = Sha256::new().chain_update(pad(0x5c)).chain_update(inner).finalize();
-    base::hex::encode(&outer)
+fn text(cluster: ClusterId, config_servers: &[String]) -> String {
+    format!("pollux summons {cluster} {}", config_servers.join(" "))
 }
 
 #[cfg(test)]

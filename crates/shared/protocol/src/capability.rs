@@ -142,6 +142,16 @@ capabilities! {
     UnicodeSearch = "unicode-search", [Agent, Node, Proxy];
     /// The parameter `tls-required`, and masters without proxies that open and close their TLS port while they run.
     LiveTls = "live-tls", [Agent, Node, Proxy];
+    /// The parameter `relay`, agents that pass connections on, and nodes and proxies that take those connections.
+    Relays = "relays", [Agent, Node, Proxy];
+    /// The Raft commands of the CA for clients, the parameters `tls-names` and `tls-pem`, and agents that keep such certificates.
+    InstanceCertificates = "instance-certificates", [Agent, Node, Proxy];
+    /// The Raft command for the labels of an instance.
+    Labels = "labels", [];
+    /// The Raft command for a session that another session of the same user has approved.
+    ApprovedSignIn = "approved-sign-in", [];
+    /// Agents read the logs of nodes and proxies for the config servers.
+    Logs = "logs", [Agent];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -16,6 +16,7 @@
 
 mod capability;
 pub mod client;
+pub mod command_metrics;
 pub mod cuts;
 pub mod global;
 pub mod handshake;

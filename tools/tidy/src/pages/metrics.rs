@@ -2,6 +2,7 @@
 
 use base::metric::{Kind, METRICS, Metric, Whole};
 use base::prometheus;
+use protocol::command_metrics::COUNTERS;
 
 #[test]
 fn the_page_is_current() {
@@ -16,6 +17,10 @@ fn table() -> String {
         let (ours, theirs) = (metric.name, prometheus::name(metric));
         let (of, whole, about) = (subjects(metric), whole(metric), metric.about);
         text += &format!("| `{ours}` | `{theirs}` | {of} | {whole} | {about}{} |\n", kind(metric));
+    }
+    for counter in COUNTERS {
+        text +=
+            &format!("| | `{}` | node | - | {} (label `command`) |\n", counter.name, counter.about);
     }
     text + "\n"
 }

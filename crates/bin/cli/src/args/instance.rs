@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use protocol::parameters::{NO_PERSISTENCE, PERSISTENCE};
 
 use super::at::{At, Query};
+use super::tls::Tls;
 use super::value::{address, keyword, name, number, on_or_off, port, seconds, size, timeout};
 use crate::moment::Moment;
 use crate::shape::{ShapeArgs, edition};
@@ -23,6 +24,9 @@ pub(crate) enum Instance {
         /// List deleted instances that can come back
         #[arg(long)]
         deleted: bool,
+        /// Only instances with this label; may be given several times
+        #[arg(long, value_name = "NAME=VALUE", value_parser = label, conflicts_with = "deleted")]
+        label: Vec<(String, Option<String>)>,
     },
     /// Create an instance
     #[command(after_help = "Examples:\n  pollux instance create cache --port 6400\n  \
@@ -73,6 +77,8 @@ pub(crate) enum Instance {
         after_help = "Examples:\n  pollux instance set default maxmemory=2gb maxmemory-policy=allkeys-lru\n  \
                             pollux instance set default --unset maxmemory\n  \
                             pollux instance set default --port 6380\n  \
+                            pollux instance set default --tls required --tls-names db.example.org\n  \
+                            pollux instance set default --label team=shop\n  \
                             pollux instance set default --durability sync\n  \
                             pollux instance set cache --durability async\n  \
                             pollux instance set default --prefer-zone a\n  \
@@ -143,7 +149,7 @@ pub(crate) enum Instance {
 }
 
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
+#[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args(["tls", "tls_names", "tls_cert"]))]
 pub(crate) struct Set {
     /// Name of the instance
     pub(crate) name: String,
@@ -158,6 +164,11 @@ pub(crate) struct Set {
     /// Port of the endpoint. Clients lose their connections
     #[arg(long, value_parser = port, group = "change")]
     pub(crate) port: Option<u16>,
+    #[command(flatten)]
+    pub(crate) encryption: Tls,
+    /// A label by which to find the instance; an empty value removes the label. May be given several times
+    #[arg(long, value_name = "NAME=VALUE", value_parser = label, group = "change")]
+    pub(crate) label: Vec<(String, Option<String>)>,
     /// Which nodes have a write before it is acknowledged: `async`, `sync` or `strict` (see below)
     #[arg(long, value_parser = durability, group = "change")]
     pub(crate) durability: Option<Durability>,
@@ -214,7 +225,13 @@ impl Set {
     /// Parameters to be set, those with an option of their own included.
     pub(crate) fn all_params(&self) -> Vec<(String, String)> {
         let has_disk = (self.disk || self.no_disk).then_some(self.disk);
-        with_options(&self.params, self.read_replicas, self.redis_version.as_deref(), has_disk)
+        with_options(
+            &self.encryption,
+            &self.params,
+            self.read_replicas,
+            self.redis_version.as_deref(),
+            has_disk,
+        )
     }
 }
 
@@ -233,7 +250,14 @@ fn zones(text: &str) -> Result<Zones, String> {
     }
 }
 
+fn label(text: &str) -> Result<(String, Option<String>), String> {
+    let (name, value) = text.split_once('=').ok_or("a name and a value, such as team=shop")?;
+    Ok((name.to_owned(), (!value.is_empty()).then(|| value.to_owned())))
+}
+
+/// A parameter that the user names wins over the options of TLS, so `tls-port=6380` chooses the port.
 fn with_options(
+    tls: &Tls,
     params: &[(String, String)],
     read_replicas: Option<bool>,
     redis_version: Option<&str>,
@@ -247,7 +271,10 @@ fn with_options(
         (PERSISTENCE, persistence),
     ];
     let given = options.into_iter().filter_map(|(name, value)| Some((name.into(), value?.into())));
-    params.iter().cloned().chain(given).collect()
+    let is_free = |(name, _): &(String, String)| {
+        params.iter().all(|(other, _)| !other.eq_ignore_ascii_case(name))
+    };
+    tls.params().filter(is_free).chain(params.iter().cloned()).chain(given).collect()
 }
 
 #[derive(Debug, Args)]
@@ -426,6 +453,8 @@ pub(crate) struct NewInstance {
     /// Allow several nodes on one host, if there are fewer hosts than nodes
     #[arg(long)]
     pub(crate) share_hosts: bool,
+    #[command(flatten)]
+    pub(crate) encryption: Tls,
     /// A parameter of redis.conf; may be given several times
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = parameter)]
     pub(crate) params: Vec<(String, String)>,
@@ -444,7 +473,13 @@ impl NewInstance {
     /// The first parameters, those with an option of their own included.
     pub(crate) fn all_params(&self) -> Vec<(String, String)> {
         let has_disk = self.no_disk.then_some(false);
-        with_options(&self.params, self.read_replicas, self.redis_version.as_deref(), has_disk)
+        with_options(
+            &self.encryption,
+            &self.params,
+            self.read_replicas,
+            self.redis_version.as_deref(),
+            has_disk,
+        )
     }
 }
 

@@ -10,6 +10,7 @@ use super::at::At;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  pollux login https://db1.example.org:7379 --user alice\n  \
+                  pollux login db1.example.org --browser\n  \
                   pollux login db1.example.org --token-file deploy.token --context prod\n\n\
                   Programs need no login: set POLLUX_URL, POLLUX_TOKEN and POLLUX_FINGERPRINT.")]
 pub(crate) struct Login {
@@ -27,6 +28,9 @@ pub(crate) struct Login {
     /// Sign in with a token. Better: --token-file FILE
     #[arg(long, value_name = "TOKEN", conflicts_with_all = ["user", "password"])]
     pub(crate) token: Option<String>,
+    /// Sign in at the console, for example with OpenID Connect. The browser may be on another machine
+    #[arg(long, conflicts_with_all = ["user", "password", "token"])]
+    pub(crate) browser: bool,
     /// Fingerprint of the cluster's CA, as `pollux trust status` shows it [default: a question]
     #[arg(long, value_name = "HEX", value_parser = fingerprint)]
     pub(crate) fingerprint: Option<String>,
@@ -69,7 +73,7 @@ pub(crate) struct Connect {
     /// ACL user of the instance [default: the default user]
     #[arg(long, value_name = "NAME")]
     pub(crate) user: Option<String>,
-    /// CA that has signed the certificate of the instance [default: the CAs of the system]
+    /// CA that has signed the certificate of the instance [default: the cluster's CA, or for your own certificate the CAs of the system]
     #[arg(long, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
     /// Use the plain port, although the instance has a TLS port

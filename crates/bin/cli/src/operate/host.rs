@@ -73,10 +73,12 @@ pub(crate) async fn host(command: args::Host) -> Result<()> {
 /// Orders it, and shows how far it is until the host is empty.
 async fn drain(at: &args::At, name: &str, no_wait: bool) -> Result<()> {
     let client = connect(at)?;
-    let instances = client.status().await?.instances;
+    let api::Status { instances, sentinels, .. } = client.status().await?;
     let request = ChangeHost { draining: Some(true) };
     let host = client.change_host(name, &request).await?;
-    super::endpoint::warn_of_drain(&instances, &host);
+    let mut servers = sentinels.iter().filter_map(|it| it.parse::<std::net::SocketAddr>().ok());
+    let is_peer = servers.any(|server| Some(server.ip()) == host.place.address);
+    super::endpoint::warn_of_drain(&instances, &host, is_peer);
     warn_of_backups(&host);
     let mut drain = Drain::default();
     let mut judge = async || Ok(drain.judge(name, &client.status().await?, clock::tick()));

@@ -8,9 +8,11 @@ use api::{CreateInstance, Edition, FailoverRequest, HOST_BIND};
 use super::audit::event_text;
 use super::connection::connect;
 use super::settings::warn_if_closed;
-use super::{advice, import, recover, recycle_bin, scale, set, settings, top_keys, verify};
+use super::{
+    advice, endpoint, import, recover, recycle_bin, scale, set, settings, top_keys, verify,
+};
 use crate::args;
-use crate::out::{Trouble, say, say_json, table, trimmed};
+use crate::out::{Trouble, or_dash, say, say_json, table, trimmed};
 use crate::shape::{Shape, without_effect};
 
 /// If a new instance has more nodes than this, only their number is printed.
@@ -18,30 +20,8 @@ const NODES_NAMED_MAX: usize = 12;
 
 pub(crate) async fn instance(command: args::Instance) -> Result<()> {
     match command {
-        args::Instance::List { at, deleted: true } => recycle_bin::list(&at, at.json).await,
-        args::Instance::List { at, deleted: false } => {
-            let client = connect(&at)?;
-            let status = client.status().await?;
-            if at.json {
-                say_json(&status.instances);
-                return Ok(());
-            }
-            let mut table =
-                table(&["INSTANCE", "EDITION", "ENDPOINT", "SHARDS", "NODES", "PROXIES"]);
-            for instance in &status.instances {
-                let nodes: usize = instance.shards.iter().map(|shard| shard.nodes.len()).sum();
-                table.add_row([
-                    instance.name.clone(),
-                    instance.edition.to_string(),
-                    instance.endpoint.clone(),
-                    instance.shards.len().to_string(),
-                    nodes.to_string(),
-                    instance.proxies.len().to_string(),
-                ]);
-            }
-            say(trimmed(&table));
-            Ok(())
-        }
+        args::Instance::List { at, deleted: true, .. } => recycle_bin::list(&at, at.json).await,
+        args::Instance::List { at, deleted: false, label } => list(&at, &label).await,
         args::Instance::Create(args) => create(args).await,
         args::Instance::Delete(args) => recycle_bin::delete_as_asked(&args).await,
         args::Instance::Undelete(args) => recycle_bin::undelete(&args).await,
@@ -59,6 +39,36 @@ pub(crate) async fn instance(command: args::Instance) -> Result<()> {
         args::Instance::User(command) => settings::user(command).await,
         args::Instance::Verify(args) => verify::verify(&args).await,
     }
+}
+
+async fn list(at: &args::Query, labels: &[(String, Option<String>)]) -> Result<()> {
+    let mut instances = connect(at)?.status().await?.instances;
+    instances.retain(|it| labels.iter().all(|(name, value)| it.labels.get(name) == value.as_ref()));
+    if at.json {
+        say_json(&instances);
+        return Ok(());
+    }
+    let mut header = vec!["INSTANCE", "EDITION", "ENDPOINT", "SHARDS", "NODES", "PROXIES"];
+    let has_tls = instances.iter().any(|it| it.tls_port.is_some());
+    let has_labels = instances.iter().any(|it| !it.labels.is_empty());
+    header.extend(has_tls.then_some("TLS").into_iter().chain(has_labels.then_some("LABELS")));
+    let mut table = table(&header);
+    for instance in &instances {
+        let nodes: usize = instance.shards.iter().map(|shard| shard.nodes.len()).sum();
+        let mut row = vec![
+            instance.name.clone(),
+            instance.edition.to_string(),
+            instance.endpoint.clone(),
+            instance.shards.len().to_string(),
+            nodes.to_string(),
+            instance.proxies.len().to_string(),
+        ];
+        row.extend(has_tls.then(|| or_dash(endpoint::tls_text(instance))));
+        row.extend(has_labels.then(|| settings::labels_text(instance)));
+        table.add_row(row);
+    }
+    say(trimmed(&table));
+    Ok(())
 }
 
 pub(super) fn request(name: &str, port: u16, args: &args::NewInstance) -> Result<CreateInstance> {

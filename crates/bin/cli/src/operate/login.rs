@@ -1,10 +1,12 @@
 //! `pollux login`, `pollux logout` and `pollux context`.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Result, bail};
 use api::client::user::{Key, ServerCheck};
 use api::client::{Client, ClientError};
 use api::routes::SIGN_OUT;
-use api::{ErrorCode, SignIn};
+use api::{ErrorCode, SignIn, approval_code};
 use serde_json::json;
 
 use crate::args::{At, default_dir, login as args, variable};
@@ -14,6 +16,9 @@ use crate::terminal::{ask_line, ask_password, is_confirmed};
 
 /// What precedes the secret in a link of `pollux user link`.
 const LINK: &str = "#sign-in=";
+/// How long `--browser` waits for the user.
+const APPROVAL_MAX: Duration = Duration::from_mins(10);
+const ASK_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) async fn login(args: args::Login) -> Result<()> {
     let known = Contexts::load()?;
@@ -132,6 +137,14 @@ async fn sign_in(
     }
     let proof = match args.url.as_ref().and_then(|url| url.split_once(LINK)) {
         Some((_, link)) => SignIn { link: link.trim().to_owned(), ..SignIn::default() },
+        None if args.browser => {
+            let approval = base::random::token::<32>()?;
+            say(format_args!(
+                "Open {url}/#/cli-login in a browser, and enter this code:\n  {}",
+                approval_code(&approval)
+            ));
+            SignIn { approval, ..SignIn::default() }
+        }
         None => {
             let name = match args.user.or_else(|| earlier?.user.clone()) {
                 Some(name) => name,
@@ -146,9 +159,22 @@ async fn sign_in(
             SignIn { name, password, ..SignIn::default() }
         }
     };
-    let (key, session) = match context.client()?.sign_in(&url.address, &proof).await {
-        Err(ClientError::Refused(refusal)) => bail!(refusal),
-        signed_in => signed_in?,
+    let (client, begun) = (context.client()?, Instant::now());
+    let (key, session) = loop {
+        match client.sign_in(&url.address, &proof).await {
+            Err(ClientError::Refused(refusal))
+                if args.browser
+                    && (refusal.code == ErrorCode::NotFound || refusal.is_retryable()) => {}
+            Err(ClientError::Refused(refusal)) => bail!(refusal),
+            signed_in => break signed_in?,
+        }
+        if begun.elapsed() > APPROVAL_MAX {
+            bail!(Trouble::new(
+                "nobody has entered the code",
+                "run the command again for a new code"
+            ));
+        }
+        tokio::time::sleep(ASK_EVERY).await;
     };
     let (user, until) = (session.person, utc(session.until_ms.0));
     let text =

@@ -88,6 +88,7 @@ fn request(args: &args::Set) -> ChangeInstance {
         set,
         unset: args.unset.iter().cloned().collect(),
         users: Vec::new(),
+        labels: args.label.iter().cloned().collect(),
         edition: args.edition,
         proxies: args.proxies,
         spec: args.spec.as_deref().map(|spec| if spec == NO_SPEC { "" } else { spec }.to_owned()),
@@ -118,6 +119,12 @@ async fn follow(client: &Client, args: &args::Set, instance: InstanceStatus) -> 
              pollux instance set {0} --edition cluster",
             args.name
         ));
+    }
+    if args.encryption != Default::default() {
+        super::endpoint::tell_tls(&instance);
+    }
+    if !args.label.is_empty() {
+        say(format_args!("labels of {}: {}", args.name, settings::labels_text(&instance)));
     }
     if let Some(zone) = zone {
         say(format_args!("zone of the master of {}: {zone}", args.name));
@@ -275,7 +282,10 @@ pub(super) async fn tell_when_served(client: &Client, name: &str) {
         return say("it does not serve yet; see `pollux status` for when it does");
     };
     say("it serves clients");
-    super::endpoint::tell_if_transient(client, &instance).await;
+    super::endpoint::tell_addresses(client, &instance).await;
+    if instance.tls_port.is_some() {
+        super::endpoint::tell_tls(&instance);
+    }
     tell_if_routed(&instance);
 }
 

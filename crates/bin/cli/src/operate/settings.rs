@@ -68,6 +68,10 @@ fn is_closed(endpoint: &str, settings: &InstanceSettings) -> bool {
     !is_local && !has_password && is_protected
 }
 
+pub(super) fn labels_text(instance: &InstanceStatus) -> String {
+    Vec::from_iter(instance.labels.iter().map(|(name, value)| format!("{name}={value}"))).join(", ")
+}
+
 fn text(instance: &InstanceStatus, settings: &InstanceSettings) -> String {
     let InstanceStatus { name, edition, endpoint, durability, .. } = instance;
     let mut text =
@@ -75,6 +79,10 @@ fn text(instance: &InstanceStatus, settings: &InstanceSettings) -> String {
     if *edition == Edition::Cluster {
         let (shards, proxies) = (instance.shards.len(), instance.proxies.len());
         write!(text, ", {}", size_text(shards, proxies)).expect("a String takes any text");
+    }
+    let labels = (!instance.labels.is_empty()).then(|| format!("labels {}", labels_text(instance)));
+    for line in super::endpoint::details(instance).chain(labels) {
+        write!(text, "\n{line}").expect("a String takes any text");
     }
     if !instance.standby_zone.is_empty() {
         let InstanceStatus { prefer_zone: home, standby_zone: standby, .. } = instance;

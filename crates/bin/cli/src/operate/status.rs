@@ -126,6 +126,7 @@ fn instance_text(instance: &InstanceStatus) -> String {
         "{} ({}{disk}{deleting}{becomes})  endpoint {}  durability {}\n",
         instance.name, instance.edition, instance.endpoint, instance.durability
     );
+    text.extend(super::endpoint::details(instance).map(|line| format!("  {line}\n")));
     if let Some(vip) =
         instance.vip.as_ref().filter(|vip| vip.routed || !instance.proxies.is_empty())
     {

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use api::client::Client;
-use api::{ErrorCode, TrustStage, TrustStatus};
+use api::{ErrorCode, RotateClientCa, TrustStage, TrustStatus};
 use base::{UnixMs, clock};
 use tokio::time::{Instant, sleep};
 
 use super::connection::connect;
 use crate::args;
-use crate::out::{Trouble, say, say_json, table, trimmed, utc};
+use crate::out::{Trouble, say, say_error, say_json, show, table, trimmed, utc};
 
 const LOOK: Duration = Duration::from_millis(100);
 /// The digits of a fingerprint that `pollux login` compares.
@@ -32,6 +32,7 @@ pub(crate) async fn trust(command: args::Trust) -> Result<()> {
             }
             Ok(())
         }
+        args::Trust::Ca { at, rotate } => client_ca(&at, rotate.as_deref()).await,
         args::Trust::Rotate { at, timeout } => {
             let client = connect(&at)?;
             match client.rotate_trust().await {
@@ -44,6 +45,29 @@ pub(crate) async fn trust(command: args::Trust) -> Result<()> {
             wait(&client, Duration::from_secs(timeout)).await
         }
     }
+}
+
+async fn client_ca(at: &args::Query, rotate: Option<&str>) -> Result<()> {
+    let client = connect(at)?;
+    let ca = match rotate {
+        None => client.client_ca().await?,
+        Some(step) if step.eq_ignore_ascii_case("begin") => {
+            let ca = client.rotate_client_ca(&RotateClientCa::Begin).await?;
+            say_error(
+                "give this file to all clients, and then run: pollux trust ca --rotate finish",
+            );
+            ca
+        }
+        Some(_) => client.rotate_client_ca(&RotateClientCa::Finish).await?,
+    };
+    if ca.pem.is_empty() && !at.json {
+        bail!(Trouble::new(
+            "there is no CA for clients yet, because no instance has used it",
+            "`pollux instance set NAME --tls optional` switches TLS on",
+        ));
+    }
+    show(at.json, &ca, ca.pem.trim_end());
+    Ok(())
 }
 
 /// Until the old authority is dropped.

@@ -8,14 +8,14 @@ use api::progress::Progress;
 use api::{ApiError, InstanceStatus, JobResult, JobStatus, OperationStatus};
 use serde::de::DeserializeOwned;
 
-use crate::out::{Trouble, say, say_error};
+use crate::out::{Trouble, end_progress, say, say_error, show_progress};
 
 /// How long the config servers may be without a leader before a command stops waiting.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// The pause between the first looks. It grows with the time waited, up to [`LOOK_EVERY`].
 const FIRST_LOOKS: Duration = Duration::from_millis(30);
-/// The least time between two lines of progress.
+/// The least time between two lines of progress, unless a terminal shows the progress in one line.
 const PRINT_EVERY: Duration = Duration::from_secs(2);
 
 /// Repeats a request while the config servers elect a leader or restart.
@@ -49,11 +49,14 @@ async fn follow<T>(
     let (mut printed, mut printed_at) = (String::new(), begun);
     loop {
         let text = match patiently(&mut look).await? {
-            Progress::Done(result) => return Ok(result),
+            Progress::Done(result) => {
+                end_progress();
+                return Ok(result);
+            }
             Progress::Waiting(_, text) => text,
         };
         let is_due = printed.is_empty() || printed_at.elapsed() >= PRINT_EVERY;
-        if !is_quiet && is_due && text != printed {
+        if !is_quiet && !show_progress(&text) && is_due && text != printed {
             say(&text);
             (printed, printed_at) = (text, Instant::now());
         }

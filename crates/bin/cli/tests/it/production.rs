@@ -5,10 +5,10 @@ use std::process::Command;
 
 use crate::POLLUX;
 
-fn follow(script: &str) {
+fn follow(script: &str, options: &[&str]) {
     let script =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/production").join(script);
-    let output = Command::new(script).arg(POLLUX).output().unwrap();
+    let output = Command::new(script).arg(POLLUX).args(options).output().unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{report}\n{errors}");
@@ -17,11 +17,16 @@ fn follow(script: &str) {
 /// `docs/guides/install.md`: three hosts are founded, lose a master, and are upgraded.
 #[test]
 fn processes_of_three_hosts_follow_the_page() {
-    follow("run");
+    follow("run", &[]);
 }
 
 /// `docs/start/first-hour.md`: a failover, a point-in-time recovery and a scaling.
 #[test]
 fn the_first_hour_works_as_written() {
-    follow("first-hour");
+    follow("first-hour", &[]);
+}
+
+#[test]
+fn journey_of_the_first_hour_from_another_network_as_an_operator() {
+    follow("first-hour", &["--laptop"]);
 }

@@ -1,18 +1,21 @@
-//! Sends a report, and completes its answer: the leader leaves out the orders for nodes that the agent holds.
+//! Sends a report, and completes its answer: the leader leaves out the orders for nodes and endpoints that the agent holds,
+//! and the certificates of instances are fetched.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::{Client, ClientError};
-use api::{HostReport, NodeOrder, Renewed};
+use api::{EndpointOrders, HostReport, NodeOrder, Renewed};
 use tokio::sync::watch;
+
+use crate::nodes::instance_certificates::InstanceCertificates;
 
 /// The leader parks a report for up to 500 ms. An answer that has not begun within this time is not coming.
 const SYNC_DEADLINE: Duration = Duration::from_secs(2);
 
-type Versioned = Option<(u64, Arc<[NodeOrder]>)>;
+type Versioned = Option<(u64, Arc<(Vec<NodeOrder>, EndpointOrders)>)>;
 
-/// The orders for nodes in the last answer that had a version.
+/// The orders for nodes and endpoints in the last answer that had a version.
 #[derive(Debug, Default)]
 pub(crate) struct HeldOrders(watch::Sender<Versioned>);
 
@@ -21,6 +24,7 @@ impl HeldOrders {
     pub(crate) fn send(
         &self,
         client: Arc<Client>,
+        certificates: Arc<InstanceCertificates>,
         mut report: HostReport,
         is_renewal: bool,
     ) -> impl Future<Output = Result<Renewed, ClientError>> + use<> {
@@ -32,12 +36,13 @@ impl HeldOrders {
             report.held_nodes = held.as_ref().map(|(version, _)| *version);
             let mut orders = client.sync_within(&report, SYNC_DEADLINE).await?;
             match held.filter(|(version, _)| orders.nodes_version == Some(*version)) {
-                Some((_, nodes)) => orders.nodes = nodes.to_vec(),
+                Some((_, held)) => (orders.nodes, orders.endpoints) = Arc::unwrap_or_clone(held),
                 None => {
-                    _ = newest
-                        .send_replace(orders.nodes_version.map(|it| (it, orders.nodes[..].into())))
+                    let parts = || Arc::new((orders.nodes.clone(), orders.endpoints.clone()));
+                    newest.send_replace(orders.nodes_version.map(|version| (version, parts())));
                 }
             }
+            certificates.provide(&client, &orders.endpoints.certificates).await;
             Ok(Renewed::Orders(Box::new(orders)))
         }
     }

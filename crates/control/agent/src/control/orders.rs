@@ -52,6 +52,7 @@ pub(crate) fn load(path: &Path, cluster: ClusterId) -> Result<Option<HostOrders>
 /// Adapts orders that were made for a former address of this host: a process keeps the addresses with which it starts.
 pub(crate) fn at_address(mut orders: HostOrders, own: IpAddr) -> HostOrders {
     let Some(former) = orders.address.replace(own) else { return orders };
+    orders.endpoints.relays.retain(|_| former == own);
     let readers = orders.nodes.iter_mut().flat_map(|order| &mut order.readers);
     readers.filter(|ip| **ip == former).for_each(|ip| *ip = own);
     let clients = orders.nodes.iter_mut().flat_map(|order| &mut order.client);

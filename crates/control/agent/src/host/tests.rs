@@ -3,7 +3,10 @@
 use base::{Incarnation, ShardId};
 use serde_json::json;
 
+use base::ClusterId;
+
 use super::*;
+use crate::processes::decide::Patience;
 
 const CLUSTER: ClusterId = ClusterId(1);
 

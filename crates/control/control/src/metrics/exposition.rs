@@ -11,6 +11,7 @@ use base::prometheus::{self, UP};
 use base::{NodeId, ProxyId};
 use metrics::UNKNOWN;
 use planner::state::{Shard, State};
+use protocol::command_metrics::{COUNTERS, CommandCounter};
 
 use super::row::{self, Row, Subject};
 
@@ -48,6 +49,33 @@ pub(super) fn text<'a>(state: &State, rows: impl Iterator<Item = (&'a str, &'a R
             match metric.kind {
                 Kind::Counter | Kind::Gauge => number(&mut text, &name, metric, labels, numbers[0]),
                 Kind::Histogram => histogram(&mut text, &name, labels, numbers),
+            }
+        }
+    }
+    text
+}
+
+/// Names as in [`protocol::command_metrics`], with their values.
+pub(super) type CommandCounters = Vec<(String, u64)>;
+
+/// The counters of single commands, by node.
+pub(super) fn commands<'a>(
+    state: &State,
+    nodes: impl Iterator<Item = (&'a str, &'a CommandCounters)>,
+) -> String {
+    let nodes = nodes
+        .filter_map(|(name, counters)| Some((labels(state, Subject::parse(name)?)?, counters)));
+    let (nodes, mut text) = (Vec::from_iter(nodes), String::new());
+    for counter @ CommandCounter { name, about, parts, .. } in
+        COUNTERS.iter().filter(|_| !nodes.is_empty())
+    {
+        let _ = writeln!(text, "# HELP {name} {about}\n# TYPE {name} counter");
+        for (labels, counters) in &nodes {
+            for (command, value) in
+                counters.iter().filter_map(|(key, value)| Some((counter.command_of(key)?, *value)))
+            {
+                let (command, value) = (escaped(command), value as f64 / f64::from(*parts));
+                let _ = writeln!(text, "{name}{{{labels},command=\"{command}\"}} {value}");
             }
         }
     }

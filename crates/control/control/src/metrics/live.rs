@@ -6,12 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use api::{GlobalStatus, LatestMetrics, MetricsReport, RecoveryStatus};
+use api::{GlobalStatus, LatestMetrics, MetricsReport, MetricsSample, RecoveryStatus};
 use base::UnixMs;
 use base::metric::Kind;
 use metrics::UNKNOWN;
 use planner::state::State;
+use protocol::command_metrics::is_of_command;
 
+use super::exposition::CommandCounters;
 use super::measure::Measure;
 use super::regions;
 use super::row::{self, Row, Subject};
@@ -35,6 +37,8 @@ pub(super) struct Live {
     /// How far the clock in the middle of all hosts is ahead of this server's clock, ms.
     middle_clock_ms: Option<i64>,
     tracks: BTreeMap<String, Track>,
+    /// By node: its newest counters of single commands.
+    commands: BTreeMap<String, CommandCounters>,
     /// By who reports.
     clocks: BTreeMap<String, Ahead>,
     /// By second: rows that have come so far.
@@ -72,6 +76,7 @@ impl Live {
                     row[place] = *number;
                 }
             }
+            self.hear_commands(sample);
             if matches!(Subject::parse(&sample.subject), Some(Subject::Host(_))) {
                 self.compare_clocks(source, &mut row);
             }
@@ -86,6 +91,28 @@ impl Live {
                 }
             }
         }
+    }
+
+    fn hear_commands(&mut self, sample: &MetricsSample) {
+        let reported = || sample.values.iter().filter(|(name, _)| is_of_command(name));
+        match self.commands.get_mut(&sample.subject) {
+            // The usual case needs no memory.
+            Some(held) if held.iter().map(|(name, _)| name).eq(reported().map(|it| it.0)) => {
+                held.iter_mut().zip(reported()).for_each(|(held, new)| held.1 = *new.1);
+            }
+            _ => {
+                let counters = reported().map(|(name, value)| (name.clone(), *value)).collect();
+                self.commands.insert(sample.subject.clone(), counters);
+            }
+        }
+    }
+
+    /// The counters of single commands, for the nodes that were heard of in the last seconds.
+    pub(super) fn commands(&self, now: UnixMs) -> impl Iterator<Item = (&str, &CommandCounters)> {
+        let all = self.commands.iter().map(|(name, counters)| (name.as_str(), counters));
+        all.filter(move |(name, counters)| {
+            !counters.is_empty() && self.is_heard(name, now) == Some(true)
+        })
     }
 
     fn compare_clocks(&self, source: &str, row: &mut [u64]) {
@@ -188,6 +215,7 @@ impl Live {
     fn forget(&mut self, now: UnixMs) {
         let is_heard = |at: u64| now.0.abs_diff(at) < FORGET_MS;
         self.tracks.retain(|_, track| is_heard(track.at));
+        self.commands.retain(|name, _| self.tracks.contains_key(name));
         self.clocks.retain(|_, clock| is_heard(clock.heard));
         let is_known =
             |recent: &Recent| recent.newest().is_some_and(|(at, _)| is_heard(at * 1_000));
@@ -241,7 +269,6 @@ fn known(number: u64) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use api::MetricsSample;
     use base::ClusterId;
     use serde_json::json;
 

@@ -220,6 +220,7 @@ impl Metrics {
         let told = live.told(now).filter(|(name, _)| is_whole || *name == own_name);
         let mut text = exposition::text(state, told);
         if is_whole {
+            text += &exposition::commands(state, live.commands(now));
             text += &exposition::up(state, |subject| live.is_heard(subject, now));
         }
         text

@@ -54,6 +54,7 @@ pub(super) struct App {
     /// For each host that may send a renewal: its last report, and its last orders without leases.
     pub(super) idle_hosts: Arc<Mutex<BTreeMap<String, (HostReport, HostOrders)>>>,
     pub(super) sent_orders: Arc<super::sent_orders::SentOrders>,
+    pub(super) log_questions: Arc<super::log_questions::OpenQuestions>,
     pub(super) routes: Routes,
     /// Metrics of the last 30 days.
     pub(super) metrics: Arc<Metrics>,
@@ -77,6 +78,11 @@ impl App {
     /// `ip:port` of all config servers.
     pub(super) fn config_servers(&self) -> Vec<String> {
         self.controller.config_servers()
+    }
+
+    /// The zone for which this server answers DNS queries.
+    pub(super) fn dns_zone(&self) -> Option<&str> {
+        self.options.sentinel.dns.as_ref().map(|dns| dns.zone.as_str())
     }
 
     /// Whether most voters answer this server. Without them, Raft goes on naming the last leader.

@@ -93,7 +93,8 @@ pub(super) async fn sync(
     let leases = controller.grant_leases(&host).await;
     let orders = orders_for(&app, &report, report.held_nodes)?;
     if orders.may_renew {
-        let held = HostOrders { nodes: Vec::new(), ..orders.clone() };
+        let held =
+            HostOrders { nodes: Vec::new(), endpoints: Default::default(), ..orders.clone() };
         app.idle_hosts.lock().await.insert(host, (report, held));
     }
     Ok(Json(HostOrders { leases, ..orders }))
@@ -140,12 +141,15 @@ fn orders_for(app: &App, report: &HostReport, held: Option<u64>) -> Result<HostO
         (super::drills::server_sockets(app), controller.servers_to_ask());
     // Orders are made by the leader only, so that an agent never hears of a state that was left behind.
     controller.with(|state, observed, now| {
-        let (version, nodes) = app.sent_orders.nodes((state, observed), report, held, now);
+        let (version, nodes, endpoints) =
+            app.sent_orders.nodes((state, observed), report, held, app.dns_zone(), now);
         HostOrders {
             secret: app.secret.to_string(),
             nodes,
+            endpoints,
             nodes_version: Some(version),
             config_servers,
+            logs: app.log_questions.of_host(&report.host),
             trust: app.signer.as_ref().and_then(|_| trust_order(state)),
             metrics_seconds: Pace::of(state).metrics_seconds(),
             may_renew: report.is_idle && controller.is_idle(),

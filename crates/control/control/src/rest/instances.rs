@@ -29,7 +29,7 @@ use serde::Deserialize;
 use super::app::App;
 use super::failure::{Failure, parse};
 use super::import::only_one_shard;
-use super::{conversion, deleted, settings as changing, specs};
+use super::{client_tls, conversion, deleted, settings as changing, specs};
 use crate::changes::commit::{after_commit, commit, not_proposed};
 use crate::changes::facts::{hash_seed, no_instance, require_masters, taken_ports};
 use crate::changes::{fit, free};
@@ -80,6 +80,7 @@ pub(super) async fn create_from(
     let command = free::kept_apart(&app.controller, command).await;
     let has_maxmemory = request.params.contains_key("maxmemory");
     let warnings = app.check(&request.name).of_creation(&command, has_maxmemory).await?;
+    client_tls::provide_ca(app, &request.params).await?;
     let proposed = match import {
         Some(import) => runner::begin_with(&app.controller, import, vec![command]).await,
         None => app.controller.commit(&command).await.map(|_| None),
@@ -97,9 +98,11 @@ pub(super) async fn creation(
     request: CreateInstance,
     source: Option<Source>,
 ) -> Result<Command, ApiError> {
-    let (request, limits) = specs::shape(app, request)?;
+    let (mut request, limits) = specs::shape(app, request)?;
     let replicas =
         request.validate().map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))?;
+    let endpoint = request.endpoint();
+    client_tls::choose_port(app, &mut request.params, &endpoint, None)?;
     let mut params = settings::first_params(&request.params)
         .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
     params.iter().try_for_each(|(name, value)| changing::check_known(app, name, value))?;
@@ -209,6 +212,11 @@ pub(super) async fn change(
     }
     let before = find(&app, &name)?;
     let endpoint = new_endpoint(&app, &name, &request)?;
+    let stored =
+        app.controller.with(|state, _, _| Some(state.instances.get(&name)?.endpoint.clone()))?;
+    let wanted = endpoint.clone().or(stored).unwrap_or_default();
+    let asked = request.set.clone();
+    client_tls::choose_port(&app, &mut request.set, &wanted, before.tls_port)?;
     let mut effects = changing::check(&app, &name, &request).await?;
     if request.proxies.is_some() && request.edition != Some(Edition::Cluster) {
         let hint = format!("`pollux instance scale {name} --proxies N` changes their number");
@@ -227,6 +235,7 @@ pub(super) async fn change(
         }
         commands.push(Command::SetDurability { name: name.clone(), durability });
     }
+    commands.extend(new_labels(&app, &name, &request)?);
     if request.zones.is_some() || request.prefer_zone.is_some() {
         let after = planner::instances::fit::after(&app.controller.consensus.state(), &commands);
         after.map_err(|rejected| fit::refusal(&app.controller, rejected))?;
@@ -242,6 +251,7 @@ pub(super) async fn change(
         let moved = tokio::spawn(async move { move_endpoint(&app, &name, endpoint).await }).await;
         moved.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??;
     }
+    client_tls::provide_ca(&app, &asked).await?;
     let lag = changing::change(&app, &name, &request, &effects).await?;
     for command in commands {
         commit(&app.controller, command).await?;
@@ -250,6 +260,20 @@ pub(super) async fn change(
     effects.extend(late.or(lag));
     let operation = conversion::start(&app, &name, &request, &actor.who).await?.or(scaling);
     Ok(Json(InstanceStatus { effects, operation, ..find(&app, &name).map_err(after_commit)? }))
+}
+
+/// `None`: the request leaves the labels as they are.
+fn new_labels(
+    app: &App,
+    name: &str,
+    request: &ChangeInstance,
+) -> Result<Option<Command>, ApiError> {
+    let state = app.controller.consensus.state();
+    let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
+    let after = instance.labels_after(&request.labels);
+    let after = after.map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
+    let command = || Command::SetLabels { name: name.to_owned(), labels: request.labels.clone() };
+    Ok((after != instance.labels).then(command))
 }
 
 /// The endpoint that is asked for; `None`: the instance has it.
@@ -455,7 +479,11 @@ fn gone(name: String) -> (StatusCode, Json<InstanceStatus>) {
         edition: Edition::default(),
         endpoint: String::new(),
         endpoints: Vec::new(),
+        addresses: Vec::new(),
         tls_port: None,
+        tls_required: false,
+        tls_by_cluster: false,
+        labels: BTreeMap::new(),
         durability: Durability::default(),
         no_disk: false,
         prefer_zone: String::new(),

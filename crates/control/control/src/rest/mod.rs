@@ -17,6 +17,7 @@ mod audit;
 mod backup;
 mod backups;
 mod browse;
+mod client_tls;
 mod console;
 mod conversion;
 mod deleted;
@@ -32,6 +33,8 @@ mod import;
 mod instances;
 mod join;
 mod listener;
+mod log_questions;
+mod logs;
 mod lost;
 mod metrics;
 mod migration;
@@ -110,6 +113,7 @@ pub(crate) fn router(
         reports: Arc::default(),
         idle_hosts: Arc::default(),
         sent_orders: Arc::default(),
+        log_questions: Arc::default(),
         routes,
         metrics,
         records,

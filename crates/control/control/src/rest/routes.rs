@@ -4,10 +4,10 @@ use api::routes;
 
 use super::table::Table;
 use super::{
-    access, advice, alarms, audit, backup, backups, browse, console, deleted, drills, failover,
-    global, health, hosts, import, instances, join, lost, metrics, migration, openapi, operations,
-    pages, raft, recovery, scale, servers, settings, sign_in, specs, takeover, top_keys, trust,
-    upgrade, users, zones,
+    access, advice, alarms, audit, backup, backups, browse, client_tls, console, deleted, drills,
+    failover, global, health, hosts, import, instances, join, logs, lost, metrics, migration,
+    openapi, operations, pages, raft, recovery, scale, servers, settings, sign_in, specs, takeover,
+    top_keys, trust, upgrade, users, zones,
 };
 
 pub(super) fn all() -> Table {
@@ -27,6 +27,7 @@ fn of_instances(table: Table) -> Table {
         .add(routes::DELETE_INSTANCE, instances::delete)
         .add(routes::INSTANCE_SETTINGS, settings::show)
         .add(routes::PARAMETERS, settings::parameters)
+        .add(routes::LOGS, logs::show)
         .add(routes::ADVICE, advice::advise)
         .add(routes::HOT_KEYS, top_keys::hot)
         .add(routes::BIG_KEYS, top_keys::big)
@@ -72,6 +73,8 @@ fn of_cluster(table: Table) -> Table {
         .add(routes::JOIN, join::join)
         .add(routes::TRUST, trust::status)
         .add(routes::ROTATE_TRUST, trust::rotate)
+        .add(routes::CLIENT_CA, client_tls::show)
+        .add(routes::ROTATE_CLIENT_CA, client_tls::rotate)
         .add(routes::CONFIG_BACKUP, backup::backup)
 }
 
@@ -111,7 +114,9 @@ fn of_processes(table: Table) -> Table {
         .add(routes::REPORT_TOP_KEYS, top_keys::hear)
         .add(routes::REPORT_TRANSFER, operations::hear)
         .add(routes::REPORT_METRICS, metrics::hear)
+        .add(routes::REPORT_LOGS, logs::hear)
         .add(routes::CERTIFY, hosts::certify)
+        .add(routes::CERTIFY_INSTANCE, client_tls::certify)
         .add(routes::SERVER_REVISION, pages::newest)
         .add(routes::SERVER_CERTIFICATE, trust::own)
         .add(routes::SERVER_SUPERSEDED, backup::superseded)

@@ -1,12 +1,12 @@
-//! The orders for nodes that each host got last. They change rarely, and would be most of the work for each report.
+//! The orders for nodes and endpoints that each host got last. They change rarely, and would be most of the work for each report.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use api::{Capabilities, HostReport, NodeOrder};
+use api::{Capabilities, EndpointOrders, HostReport, NodeOrder};
 use base::Tick;
 use planner::observed::Observed;
-use planner::orders::{follow_reports, known_to, removals};
+use planner::orders::{follow_reports, for_endpoints, known_to, removals};
 use planner::state::State;
 
 use crate::changes::facts::hash_seed;
@@ -21,19 +21,22 @@ struct Sent {
     made_for: Option<(u64, Capabilities)>,
     nodes: Vec<NodeOrder>,
     removals: Vec<NodeOrder>,
-    /// Names both lists. A version is random, so that two leaders never use the same.
+    endpoints: EndpointOrders,
+    /// Names all of these orders. A version is random, so that two leaders never use the same.
     version: Option<u64>,
 }
 
 impl SentOrders {
-    /// The version of the orders for the nodes of the reporting host, and these orders. The list is empty if the agent holds that version.
+    /// The version of the orders for the reporting host, and these orders. They are empty if the agent holds that version.
+    /// `zone`: the DNS zone of this config server.
     pub(super) fn nodes(
         &self,
         (state, observed): (&State, &Observed),
         report: &HostReport,
         held: Option<u64>,
+        zone: Option<&str>,
         now: Tick,
-    ) -> (u64, Vec<NodeOrder>) {
+    ) -> (u64, Vec<NodeOrder>, EndpointOrders) {
         let mut hosts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !hosts.contains_key(&report.host) {
             hosts.retain(|host, _| state.hosts.contains_key(host));
@@ -45,13 +48,17 @@ impl SentOrders {
         } else {
             let mut nodes = known_to(state, report);
             follow_reports(state, observed, &mut nodes, now);
-            std::mem::replace(&mut sent.nodes, nodes) != sent.nodes
+            let endpoints = for_endpoints(state, &report.host, zone);
+            (std::mem::replace(&mut sent.nodes, nodes) != sent.nodes)
+                | (std::mem::replace(&mut sent.endpoints, endpoints) != sent.endpoints)
         };
         let former_removals = std::mem::replace(&mut sent.removals, removals(state, report));
         sent.version.take_if(|_| has_changed || former_removals != sent.removals);
         // JSON numbers of other tools have 53 bits.
         let version = *sent.version.get_or_insert_with(|| hash_seed() >> 11);
-        let all = || [&sent.nodes[..], &sent.removals].concat();
-        (version, if held == Some(version) { Vec::new() } else { all() })
+        if held == Some(version) {
+            return (version, Vec::new(), EndpointOrders::default());
+        }
+        (version, [&sent.nodes[..], &sent.removals].concat(), sent.endpoints.clone())
     }
 }

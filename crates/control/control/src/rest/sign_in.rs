@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use api::{OpenSession, SessionStatus, SignInWays, routes};
-use auth::{Actor, openid, sessions};
+use auth::{Actor, approvals, openid, sessions};
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::header::{CONTENT_SECURITY_POLICY, LOCATION, SET_COOKIE};
@@ -22,6 +22,7 @@ pub(super) fn routes(table: Table) -> Table {
     table
         .add(routes::SESSION, show)
         .add(routes::SIGN_IN, sign_in)
+        .add(routes::APPROVE_SIGN_IN, approve)
         .add(routes::SIGN_OUT, sign_out)
         .add(routes::SIGN_IN_WAYS, ways)
         .add(routes::OPENID_START, start_openid)
@@ -44,6 +45,14 @@ async fn sign_in(
 ) -> Result<Response, Failure> {
     let (cookie, status) = sessions::sign_in(&app.auth, &actor, parse(&body)?).await?;
     Ok((AppendHeaders([(SET_COOKIE, cookie)]), Json(status)).into_response())
+}
+
+async fn approve(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    body: Bytes,
+) -> Result<Json<()>, Failure> {
+    Ok(Json(approvals::approve(&app.auth, &actor, &parse(&body)?)?))
 }
 
 async fn sign_out(

@@ -165,7 +165,7 @@ async fn run(
         "publish" => return Err(NO_HELLOS),
         "shutdown" => return Err(NO_SHUTDOWN),
         "role" => {
-            let masters = view::masters(&sentinel.state(), &session.here);
+            let masters = view::masters(&sentinel.state(), session.viewer());
             reply.array(2);
             reply.bulk(b"sentinel");
             reply.array(masters.len());

@@ -9,7 +9,7 @@ use api::{Event, EventKind};
 use base::NodeId;
 use planner::state::State;
 
-use crate::view::{Address, Master, Replica, choose_proxy, endpoint, masters};
+use crate::view::{Address, Master, Replica, Viewer, choose_proxy, endpoint, masters};
 
 /// A placeholder for the address at which the subscriber reached this server.
 pub(super) const HERE: &str = "\0";
@@ -20,15 +20,28 @@ pub(super) struct Message {
     text: String,
     /// The addresses of an instance before and after a change of its proxies. The subscriber's old and new address follow the text.
     switch: Option<[Vec<Address>; 2]>,
+    /// The message is only for subscribers with TLS, or only for those without TLS: they get different ports.
+    has_tls: Option<bool>,
 }
 
 impl Message {
     pub(super) fn new(channel: &'static str, text: impl Into<String>) -> Message {
-        Message { channel, text: text.into(), switch: None }
+        Message { channel, text: text.into(), switch: None, has_tls: None }
     }
 
-    /// The text for the subscriber at `client` that reached this server at `here`. `None`: the subscriber is not affected.
-    pub(super) fn text(&self, here: &str, client: IpAddr) -> Option<String> {
+    pub(super) fn only_for(self, has_tls: bool) -> Message {
+        Message { has_tls: Some(has_tls), ..self }
+    }
+
+    /// The text for the subscriber at `client`. `None`: the subscriber is not affected.
+    pub(super) fn text(
+        &self,
+        Viewer { here, has_tls }: Viewer<'_>,
+        client: IpAddr,
+    ) -> Option<String> {
+        if self.has_tls == Some(!has_tls) {
+            return None;
+        }
         let Some([old, new]) = &self.switch else { return Some(self.text.replace(HERE, here)) };
         let choose = |addresses: &[Address]| {
             let resolve = |at: &Address| Address { ip: at.ip.replace(HERE, here), port: at.port };
@@ -40,12 +53,18 @@ impl Message {
 }
 
 /// The messages for the change from `old` to `new`. Any number of commands may lie between the two states.
-pub(super) fn messages_between(old: &State, new: &State, quorum: usize) -> Vec<Message> {
-    let mut all = Vec::new();
-    let mut before: BTreeMap<String, Master> = by_name(masters(old, HERE));
-    for master in masters(new, HERE) {
+pub(super) fn messages_between(
+    old: &State,
+    new: &State,
+    quorum: usize,
+    has_tls: bool,
+) -> Vec<Message> {
+    let (mut all, viewer) = (Vec::new(), Viewer { here: HERE, has_tls });
+    let mut before: BTreeMap<String, Master> = by_name(masters(old, viewer));
+    for master in masters(new, viewer) {
         let mut instance = InstanceEvents {
             state: new,
+            viewer,
             master: &master,
             quorum,
             is_down: false,
@@ -84,6 +103,7 @@ fn by_name(masters: Vec<Master>) -> BTreeMap<String, Master> {
 /// Collects the messages about one instance.
 struct InstanceEvents<'a> {
     state: &'a State,
+    viewer: Viewer<'a>,
     master: &'a Master,
     quorum: usize,
     /// Subscribers know that the master is down.
@@ -201,7 +221,8 @@ impl InstanceEvents<'_> {
     /// Where clients found the instance while `node` was its master.
     fn address_under(&self, node: Option<NodeId>) -> Address {
         let instance = self.state.instances.get(&self.master.name);
-        let address = instance.and_then(|instance| endpoint(self.state, instance, node, HERE));
+        let address =
+            instance.and_then(|instance| endpoint(self.state, instance, node, self.viewer));
         address.unwrap_or_else(|| self.master.address.clone())
     }
 
@@ -243,7 +264,7 @@ mod tests {
         for client in (0..20).map(|host| IpAddr::from([10, 0, 1, host])) {
             let is_affected = choose_proxy(&old, client) == Some(&lost);
             let expected = is_affected.then_some("shop 10.0.0.1 1 10.0.0.2 1");
-            assert_eq!(message.text("", client).as_deref(), expected);
+            assert_eq!(message.text(Viewer::plain(""), client).as_deref(), expected);
         }
     }
 }

@@ -11,6 +11,7 @@ mod failover;
 mod query;
 mod reference;
 mod session;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -52,6 +53,7 @@ struct Sentinel {
     clients_made: AtomicU64,
     commands: AtomicU64,
     begun: Instant,
+    certificates: tls::Certificates,
 }
 
 impl Sentinel {
@@ -110,6 +112,7 @@ pub(crate) async fn serve(
         clients_made: AtomicU64::new(0),
         commands: AtomicU64::new(0),
         begun: Instant::now(),
+        certificates: tls::Certificates::default(),
     });
     let mut tasks = JoinSet::new();
     tasks.spawn(announce(Arc::clone(&sentinel)));
@@ -206,7 +209,11 @@ async fn announce(sentinel: Arc<Sentinel>) {
                     return;
                 }
                 let state = Arc::clone(&states.borrow_and_update());
-                events::messages_between(&published, &state, sentinel.quorum()).into_iter().for_each(publish);
+                let has_ca = !state.client_authorities.is_empty();
+                for has_tls in [false].into_iter().chain(has_ca.then_some(true)) {
+                    let messages = events::messages_between(&published, &state, sentinel.quorum(), has_tls);
+                    messages.into_iter().for_each(|message| publish(message.only_for(has_tls)));
+                }
                 published = state;
             }
             _ = look.tick() => {}

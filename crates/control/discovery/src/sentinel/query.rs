@@ -159,7 +159,7 @@ pub(super) async fn execute(
 
 /// All instances, each with the address for this client.
 fn masters_for(sentinel: &Sentinel, session: &Session) -> Vec<Master> {
-    let masters = masters(&sentinel.state(), &session.here).into_iter();
+    let masters = masters(&sentinel.state(), session.viewer()).into_iter();
     masters.map(|master| master.for_client(session.peer.ip())).collect()
 }
 
@@ -173,7 +173,7 @@ struct Request<'a> {
 impl Request<'_> {
     fn named(&self, name: &[u8]) -> Result<Master, ErrorReply> {
         let name = std::str::from_utf8(name).map_err(|_| NO_SUCH_MASTER)?;
-        let master = master(&self.sentinel.state(), name, &self.session.here);
+        let master = master(&self.sentinel.state(), name, self.session.viewer());
         Ok(master.ok_or(NO_SUCH_MASTER)?.for_client(self.session.peer.ip()))
     }
 

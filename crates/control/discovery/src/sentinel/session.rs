@@ -9,17 +9,18 @@ use std::time::{Duration, Instant};
 use base::glob;
 use perimeter::inbound::FIRST_REQUEST;
 use rustix::net::sockopt;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::AbortHandle;
+use tokio::time::timeout;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::request::{Progress, RequestLimits, RequestParser, Span};
 
 use super::events::Message;
-use super::{Sentinel, command};
-use crate::view::plain;
+use super::{Sentinel, command, tls};
+use crate::view::{Viewer, plain};
 
 /// The bytes and arguments of one request. Requests here carry only names and addresses.
 const REQUEST_BYTES_MAX: usize = 32 << 10;
@@ -56,6 +57,7 @@ pub(super) struct Session {
     pub(super) peer: SocketAddr,
     /// At this address the client reached the server.
     pub(super) here: String,
+    has_tls: bool,
     pub(super) protocol: Protocol,
     pub(super) is_authenticated: bool,
     /// The client has sent a request while authenticated.
@@ -112,6 +114,7 @@ impl Session {
             id,
             peer,
             here: plain(local.ip()),
+            has_tls: false,
             protocol: Protocol::Resp2,
             is_authenticated: sentinel.options.password.is_none(),
             is_known: false,
@@ -124,14 +127,33 @@ impl Session {
         })
     }
 
+    pub(super) fn viewer(&self) -> Viewer<'_> {
+        Viewer { here: &self.here, has_tls: self.has_tls }
+    }
+
     /// Serves the connection until either side closes it.
-    pub(super) async fn run(mut self, sentinel: Arc<Sentinel>, mut stream: TcpStream) {
-        if let Err(error) = self.serve(&sentinel, &mut stream).await {
+    pub(super) async fn run(mut self, sentinel: Arc<Sentinel>, stream: TcpStream) {
+        if let Err(error) = self.greet(&sentinel, stream).await {
             tracing::debug!(peer = %self.peer, %error, "connection to the Sentinel port ended");
         }
     }
 
-    async fn serve(&mut self, sentinel: &Sentinel, stream: &mut TcpStream) -> io::Result<()> {
+    async fn greet(&mut self, sentinel: &Sentinel, stream: TcpStream) -> io::Result<()> {
+        self.has_tls = timeout(FIRST_REQUEST, tls::begins_tls(&stream)).await??;
+        if !self.has_tls {
+            return self.serve(sentinel, stream).await;
+        }
+        let acceptor =
+            sentinel.certificates.acceptor(&sentinel.state(), stream.local_addr()?.ip())?;
+        let stream = timeout(FIRST_REQUEST, acceptor.accept(stream)).await??;
+        self.serve(sentinel, stream).await
+    }
+
+    async fn serve(
+        &mut self,
+        sentinel: &Sentinel,
+        mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    ) -> io::Result<()> {
         let (mut input, mut output) = (Vec::new(), Vec::new());
         let mut parser = RequestParser::new();
         let first_request = tokio::time::sleep(FIRST_REQUEST);
@@ -139,7 +161,8 @@ impl Session {
         loop {
             let is_all = self.answer(sentinel, &mut parser, &mut input, &mut output).await;
             if !output.is_empty() {
-                tokio::time::timeout(SEND_TIMEOUT, stream.write_all(&output)).await??;
+                timeout(SEND_TIMEOUT, stream.write_all(&output)).await??;
+                timeout(SEND_TIMEOUT, stream.flush()).await??;
                 output.clear();
                 output.shrink_to(OUTPUT_BYTES_MIN);
             }
@@ -240,7 +263,7 @@ impl Session {
     }
 
     fn pass_on(&self, message: &Message, output: &mut Vec<u8>) {
-        let Some(text) = message.text(&self.here, self.peer.ip()) else { return };
+        let Some(text) = message.text(self.viewer(), self.peer.ip()) else { return };
         let channel = message.channel.as_bytes();
         let mut reply = ReplyWriter::new(output, self.protocol);
         if self.channels.contains(channel) {

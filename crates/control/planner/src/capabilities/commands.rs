@@ -16,7 +16,7 @@ use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
 use crate::state::{AdministrationChange, Command};
 use crate::upgrades::model::{Step, UpgradeChange};
-use crate::users::model::PeopleChange;
+use crate::users::model::{PeopleChange, Proof};
 use crate::zones::model::ZoneChange;
 
 impl Command {
@@ -204,6 +204,10 @@ impl Command {
                     false => Capability::Regions.into(),
                 }
             }
+            Command::AddClientAuthority { .. } | Command::DropClientAuthority => {
+                Capability::InstanceCertificates.into()
+            }
+            Command::SetLabels { .. } => Capability::Labels.into(),
             Command::NoteGlobalRemovals { .. } => Capability::GlobalUndo.into(),
             Command::NoteTimedRemovals { .. } => Capability::RemovalTime.into(),
             Command::ForgetLostHost { .. } => Capability::HostTakeover.into(),
@@ -236,6 +240,9 @@ impl Command {
 
 fn of_administration(change: &AdministrationChange) -> Capability {
     match change {
+        AdministrationChange::People(PeopleChange::SignIn { proof: Proof::Session(_), .. }) => {
+            Capability::ApprovedSignIn
+        }
         AdministrationChange::People(
             PeopleChange::Set { .. }
             | PeopleChange::Remove { .. }

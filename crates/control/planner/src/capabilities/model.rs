@@ -1,6 +1,6 @@
 //! The capabilities of the cluster as they are stored.
 
-use api::Capabilities;
+use api::{Capabilities, Capability};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -10,4 +10,12 @@ pub struct CapabilityState {
     pub common: Capabilities,
     /// The capabilities newer than 0.2.0 that applied commands use. A config server without them cannot read the log.
     pub used: Capabilities,
+}
+
+impl CapabilityState {
+    /// For a feature that an older process merely ignores. A new cluster commits no set until a command needs a capability,
+    /// and such a feature must not depend on that moment.
+    pub fn does_not_lack(&self, capability: Capability) -> bool {
+        self.common.is_empty() || self.common.has(capability)
+    }
 }

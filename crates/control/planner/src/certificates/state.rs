@@ -13,7 +13,7 @@
 
 use api::{EventKind, TrustStage};
 use base::UnixMs;
-use trust::Authority;
+use trust::{Authority, ClientAuthority};
 
 use crate::state::{Rejected, State};
 
@@ -74,6 +74,28 @@ impl State {
             }
         };
         Ok(Some(self.leave_trust_event(at, message)))
+    }
+
+    pub(crate) fn add_client_authority(
+        &mut self,
+        at: UnixMs,
+        authority: &ClientAuthority,
+        present: usize,
+    ) -> Result<Option<u64>, Rejected> {
+        if self.client_authorities.len() != present {
+            return Err(Rejected::Conflict("the CA for clients has just changed".to_owned()));
+        }
+        self.client_authorities.push(authority.clone());
+        let message = "clients need a new CA file before the next step: see `pollux trust ca`";
+        Ok((present > 0).then(|| self.leave_trust_event(at, message)))
+    }
+
+    pub(crate) fn drop_client_authority(&mut self, at: UnixMs) -> Result<Option<u64>, Rejected> {
+        if self.client_authorities.len() < 2 {
+            return Err(Rejected::Conflict("the CA for clients has no successor".to_owned()));
+        }
+        self.client_authorities.remove(0);
+        Ok(Some(self.leave_trust_event(at, "instances get certificates of the new CA for clients")))
     }
 
     fn leave_trust_event(&mut self, at: UnixMs, message: &str) -> u64 {

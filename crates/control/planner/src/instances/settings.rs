@@ -46,7 +46,7 @@ pub fn first_params(params: &BTreeMap<String, String>) -> Result<BTreeMap<String
     for (name, value) in params {
         check_length(name, value)?;
         let known = checked_name(name)?;
-        let value = check_value(known, value, None).map_err(|why| format!("{known}: {why}"))?;
+        let value = checked_value(known, value, None).map_err(|why| format!("{known}: {why}"))?;
         if kept.insert(known.to_owned(), value).is_some() {
             return Err(format!("{known} is given twice"));
         }
@@ -167,7 +167,7 @@ impl Plan<'_> {
             self.what.extend(before.map(|before| format!("{known} is not stored (was {before})")));
             return Ok(());
         }
-        let value = check_value(known, value, before.as_deref()).map_err(failed)?;
+        let value = checked_value(known, value, before.as_deref()).map_err(failed)?;
         if before.as_ref() != Some(&value) {
             self.check_change(known, Some(&value)).map_err(failed)?;
         }
@@ -282,6 +282,11 @@ impl Plan<'_> {
         }
         Ok(())
     }
+}
+
+fn checked_value(name: &str, value: &str, current: Option<&str>) -> Result<String, String> {
+    crate::certificates::instances::check_param(name, value)?;
+    check_value(name, value, current)
 }
 
 fn checked_name(name: &str) -> Result<&'static str, String> {

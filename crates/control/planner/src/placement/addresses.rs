@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use api::{HOST_BIND, ROUTED};
+use api::{Edition, HOST_BIND, ROUTED};
 use base::Endpoint;
 
 use crate::hosts::model::Host;
-use crate::state::{Rejected, State};
+use crate::state::{Instance, Rejected, State};
 
 /// The parameter that names an instance's TLS port, at the address of its endpoint.
 pub(crate) const TLS_PORT: &str = "tls-port";
 /// The parameter that refuses clients without TLS, in each edition.
 pub(crate) const TLS_REQUIRED: &str = "tls-required";
+/// The parameter with the certificates and the key of an instance. Only agents get its value.
+pub(crate) const TLS_PEM: &str = "tls-pem";
+pub(crate) const TLS_NAMES: &str = "tls-names";
 
 /// The TLS port in the parameters of an instance.
 pub fn tls_port(params: &BTreeMap<String, String>) -> Option<u16> {
@@ -30,6 +33,12 @@ pub(crate) fn port(value: &str) -> Option<u16> {
 
 pub fn is_tls_required(params: &BTreeMap<String, String>) -> bool {
     params.get(TLS_REQUIRED).is_some_and(|value| value.eq_ignore_ascii_case("yes"))
+}
+
+/// Whether the instance refuses clients without TLS, for either reason.
+pub fn is_tls_only(instance: &Instance) -> bool {
+    let params = &instance.params;
+    is_tls_required(params) || instance.edition == Edition::Cluster && needs_proxies_for_tls(params)
 }
 
 /// Whether only `port 0` asks for TLS. Proxies enforce that. A master without proxies does not, as in 0.1.0.

@@ -10,6 +10,7 @@ pub mod model;
 pub mod ports;
 pub mod proxies;
 pub mod rebalance;
+pub mod relays;
 pub mod relocation;
 pub mod resources;
 pub mod seating;

@@ -106,6 +106,11 @@ impl State {
             Command::StartDrill { .. } | Command::EndDrill { .. } => self.change_drill(at, command),
             Command::ChangeNetworkDrill(change) => self.change_network_drill(at, change),
             Command::FoundTrust { authority } => self.found_trust(authority),
+            Command::AddClientAuthority { authority, present } => {
+                self.add_client_authority(at, authority, *present)
+            }
+            Command::SetLabels { name, labels } => self.set_labels(name, labels),
+            Command::DropClientAuthority => self.drop_client_authority(at),
             Command::RotateTrust { authority } => self.rotate_trust(at, authority),
             Command::AdvanceTrust { stage, newest } => self.advance_trust(at, *stage, newest),
             Command::ChangeBackups(change) => self.change_backups(at, change),

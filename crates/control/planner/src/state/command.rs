@@ -579,6 +579,18 @@ pub enum Command {
         name: String,
         message: String,
     },
+    /// Adds the first CA for clients, or its successor. Rejected unless there are `present` CAs.
+    AddClientAuthority {
+        authority: trust::ClientAuthority,
+        present: usize,
+    },
+    /// The successor of the CA for clients takes its place.
+    DropClientAuthority,
+    /// `None` removes a label.
+    SetLabels {
+        name: String,
+        labels: BTreeMap<String, Option<String>>,
+    },
 }
 
 /// What applying a command did.

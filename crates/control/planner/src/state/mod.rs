@@ -109,6 +109,9 @@ pub struct State {
     pub machines: BTreeMap<String, Machine>,
     #[serde(default)]
     pub trust: Trust,
+    /// The CAs that clients of instances trust. The first CA signs, and a second CA is about to replace it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub client_authorities: Vec<trust::ClientAuthority>,
     pub instances: Table<String, Instance>,
     /// By instance: whose data it takes over.
     #[serde(default)]
@@ -312,6 +315,8 @@ pub struct Instance {
     pub share_hosts: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscaling: Option<Autoscaling>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// Its nodes are being removed; it is forgotten when the last of them is gone.
     pub deleting: bool,
 }

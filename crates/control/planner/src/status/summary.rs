@@ -14,11 +14,11 @@ use crate::instances::{autoscaling, key_groups};
 use crate::mastership::vip;
 use crate::observed::{FRESH_MS, Lag, Observed, SeenNode};
 use crate::placement::ledger::{Ledger, load_of};
-use crate::placement::{ports, proxies, relocation};
+use crate::placement::{addresses, ports, proxies, relays, relocation};
 use crate::restore::recycle_bin;
 use crate::state::{Instance, Node, Shard, State, SwitchoverPhase, Timing};
 use crate::status::{service, wording};
-use crate::{backups, capabilities, migration, resharding};
+use crate::{backups, capabilities, certificates, migration, resharding};
 
 pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
     let instances = instances(desired, observed, desired.instances.values(), now);
@@ -65,7 +65,8 @@ pub fn instance_status(
     instance: &Instance,
     now: Tick,
 ) -> InstanceStatus {
-    status_by_ledger(desired, observed, (instance, &Ledger::new(desired, observed, now)), now)
+    let (ledger, peers) = (Ledger::new(desired, observed, now), relays::peers(desired));
+    status_by_ledger(desired, observed, (instance, &ledger, &peers), now)
 }
 
 fn instances<'a>(
@@ -74,16 +75,16 @@ fn instances<'a>(
     instances: impl Iterator<Item = &'a Instance>,
     now: Tick,
 ) -> Vec<InstanceStatus> {
-    let ledger = Ledger::new(desired, observed, now);
+    let (ledger, peers) = (Ledger::new(desired, observed, now), relays::peers(desired));
     instances
-        .map(|instance| status_by_ledger(desired, observed, (instance, &ledger), now))
+        .map(|instance| status_by_ledger(desired, observed, (instance, &ledger, &peers), now))
         .collect()
 }
 
 fn status_by_ledger(
     desired: &State,
     observed: &Observed,
-    (instance, ledger): (&Instance, &Ledger<'_>),
+    (instance, ledger, peers): (&Instance, &Ledger<'_>, &[&str]),
     now: Tick,
 ) -> InstanceStatus {
     let autoscaling = autoscaling::status(observed, instance);
@@ -102,7 +103,11 @@ fn status_by_ledger(
         edition: instance.edition,
         endpoint: endpoints.first().cloned().unwrap_or_default(),
         endpoints,
+        addresses: relays::addresses(desired, observed, instance, peers),
         tls_port: instance.tls_port(),
+        tls_required: addresses::is_tls_only(instance),
+        tls_by_cluster: certificates::instances::is_signed_by_cluster(instance),
+        labels: instance.labels.clone(),
         durability: instance.durability,
         no_disk: !instance.has_disk(),
         prefer_zone: instance.prefer_zone.clone(),

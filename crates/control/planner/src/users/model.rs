@@ -111,6 +111,8 @@ pub enum Proof {
     Link(String),
     /// The provider vouches for the user. `role`: the role of an unknown user; `None`: unknown users are refused.
     OpenId { subject: String, role: Option<PersonRole> },
+    /// The hash of an open session of the same user, who has approved this sign-in. The new session ends no later than that session.
+    Session(String),
 }
 
 /// Raft identifies a variant by its position. Add new commands to `Command`. The proposer supplies random values and hashes.

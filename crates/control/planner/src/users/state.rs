@@ -228,6 +228,13 @@ impl PeopleState {
                 }
                 person.subject = Some(subject.clone());
             }
+            Proof::Session(hash) => {
+                if self.session(hash, at).is_none_or(|(session, _)| session.person != name) {
+                    return Err(Rejected::NotFound(
+                        "session that has approved the sign-in".to_owned(),
+                    ));
+                }
+            }
         }
         Ok(())
     }
@@ -247,9 +254,14 @@ impl PeopleState {
         }
     }
 
-    fn sign_in(&mut self, hash: &str, session: Session, proof: &Proof) -> Result<(), Rejected> {
+    fn sign_in(&mut self, hash: &str, mut session: Session, proof: &Proof) -> Result<(), Rejected> {
         let at = session.created;
         self.accept(at, &session.person, proof)?;
+        if let Proof::Session(approver) = proof
+            && let Some(approver) = self.sessions.get(approver)
+        {
+            session.until = approver.until;
+        }
         if let Some(person) = self.people.get_mut(&session.person) {
             person.last_sign_in = Some(at);
         }
@@ -405,6 +417,20 @@ mod tests {
         assert!(!is_signed_in(&state, "s", 7 * 24 * HOUR + 1));
         apply(&mut state, 8 * 24 * HOUR, by_password("t", "bob", "b")).expect("signed in");
         assert_eq!(state.people.sessions.len(), 1, "what is over is removed");
+    }
+
+    #[test]
+    fn an_approval_gives_no_other_name_and_no_more_time() {
+        let mut state = two();
+        let approved = |person| sign_in("t", person, Proof::Session("s".to_owned()));
+        apply(&mut state, 1, by_password("s", "bob", "b")).expect("signed in");
+        assert!(apply(&mut state, HOUR, approved("ann")).is_err());
+        apply(&mut state, HOUR, approved("bob")).expect("signed in");
+        assert_eq!(state.people.sessions["t"].until, state.people.sessions["s"].until);
+        assert!(
+            apply(&mut state, 10 * HOUR, approved("bob")).is_err(),
+            "the approver's session has ended"
+        );
     }
 
     #[test]

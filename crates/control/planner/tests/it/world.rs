@@ -232,6 +232,7 @@ fn instance() -> Instance {
         proxies: 0,
         share_hosts: false,
         autoscaling: None,
+        labels: Default::default(),
         deleting: false,
     }
 }

@@ -6,10 +6,12 @@
 //! Invariants
 //! - An answer takes less than 50 µs of the executor, however many clients and keys there are.
 //! - Counters grow as long as the process lives, whatever CONFIG RESETSTAT does to those that INFO shows.
+//!   Only the counters of single commands are those of INFO.
 
 use base::Tick;
 use base::metric::{Class, Figures};
 use binlog::Appender;
+use protocol::command_metrics::COUNTERS;
 use store::memory;
 
 use crate::basics::clock::{awake_clock, monotonic_clock};
@@ -60,6 +62,12 @@ pub(crate) fn figures(cx: &mut NodeContext<'_>) -> Figures {
     }
     for (class, durations) in Class::ALL.into_iter().zip(&cx.node.env.counters.latencies) {
         figures.put_durations(class.latency(), durations);
+    }
+    for (spec, stats) in cx.node.env.counters.commands() {
+        let values = [stats.calls, stats.ns_total / 1000, stats.failed + stats.rejected];
+        for (counter, value) in COUNTERS.iter().zip(values).filter(|(_, value)| *value > 0) {
+            figures.put(&counter.report_name(spec.name), value);
+        }
     }
     figures
 }

@@ -99,7 +99,10 @@ fn counters_never_fall_while_the_process_lives() {
     let before = figures(&mut agent);
     call(&mut client, "CONFIG RESETSTAT");
     let after = figures(&mut agent);
-    for (name, value) in &before {
+    assert_eq!((before["command/calls/get"], before["command/errors/lpush"]), (2, 1));
+    for (name, value) in
+        before.iter().filter(|(name, _)| !protocol::command_metrics::is_of_command(name))
+    {
         let metric = find(name.split('/').next().unwrap()).unwrap();
         if metric.kind != Kind::Gauge {
             assert!(after.get(name).is_some_and(|after| after >= value), "{name}: {after:?}");

@@ -741,7 +741,7 @@ fn with_tls_alone_a_node_serves_only_proxies() {
     };
     set_port("0");
     until("the client is closed", || client.call(&[b"PING"]).is_err());
-    assert!(text(&connect(here).hear()).starts_with("DENIED This instance takes only TLS"));
+    assert!(text(&connect(here).say("PING")).starts_with("DENIED This instance takes only TLS"));
     check(&mut link, &[("POLLUX SERVE default 0 2", "OK"), ("SET bar 1", "OK")]);
     set_port("6379");
     check(&mut connect(here), &[("GET bar", "1")]);

@@ -13,18 +13,19 @@ use crate::{
     ARCHIVE_WAIT_MS_MAX, Access, AccessGroup, AccessGroups, AddContact, AddServer, Advice,
     AlarmRule, Alarms, ApiToken, Autoscaling, Backup, BackupPolicy, BigKeys, COMPARING_MS_MAX,
     Capacity, CertificateRequest, ChangeAccess, ChangeAlarm, ChangeBackupPolicy, ChangeGlobal,
-    ChangeGroup, ChangeHost, ChangeInstance, ChangePerson, ChangeSpec, ClusterStatus, Contact,
-    CreateGlobal, CreateInstance, CreateInvite, CreateLink, CreateToken, CutoverOutcome,
+    ChangeGroup, ChangeHost, ChangeInstance, ChangePerson, ChangeSpec, ClientCa, ClusterStatus,
+    Contact, CreateGlobal, CreateInstance, CreateInvite, CreateLink, CreateToken, CutoverOutcome,
     CutoverRequest, DeletedInstance, DrillPlan, DrillRequest, EraseRequest, ErrorCode, Event,
     ExportBackup, FailoverOutcome, FailoverRequest, FindBackups, GlobalConflict, GlobalInvite,
     GlobalStatus, Health, HostOrders, HostReport, HostStatus, HotKeys, ImportRequest,
-    InstanceSettings, InstanceStatus, InstanceSummary, InviteStatus, Invited, JobStatus,
-    JoinAnswer, JoinGlobal, JoinRequest, LatestMetrics, LeaveGlobal, Link, MailServer,
-    MetricsReport, MigrationPlan, NewSilence, OpenSession, OperationStatus, Person, PromotePlan,
-    PromoteRegion, RebalancePlan, RebalanceRequest, Renewed, RestoreRequest, RestoreShard,
-    SURVEY_MS_MAX, ScalePlan, ScaleRequest, ServerAdded, Settings, SignInWays, Silence, Spec,
-    StartMigration, Status, TokenCreated, TopKeysAnswer, TransferReport, TrustStatus, Undelete,
-    VerifyGlobal, VerifyOrdered,
+    InstanceCertificate, InstanceCertificateRequest, InstanceSettings, InstanceStatus,
+    InstanceSummary, InviteStatus, Invited, JobStatus, JoinAnswer, JoinGlobal, JoinRequest,
+    LatestMetrics, LeaveGlobal, Link, MailServer, MetricsReport, MigrationPlan, NewSilence,
+    OpenSession, OperationStatus, Person, PromotePlan, PromoteRegion, RebalancePlan,
+    RebalanceRequest, Renewed, RestoreRequest, RestoreShard, RotateClientCa, SURVEY_MS_MAX,
+    ScalePlan, ScaleRequest, ServerAdded, Settings, SignInWays, Silence, Spec, StartMigration,
+    Status, TokenCreated, TopKeysAnswer, TransferReport, TrustStatus, Undelete, VerifyGlobal,
+    VerifyOrdered,
 };
 
 /// Defines methods of [`Client`]: `name(parameters of path and query; body) -> response = route, timeouts;`
@@ -153,6 +154,10 @@ methods! {
     join(; request: JoinRequest) -> JoinAnswer = JOIN;
     trust() -> TrustStatus = TRUST;
     rotate_trust() -> TrustStatus = ROTATE_TRUST;
+    logs(name: &str, after: &str, lines: usize, process: &str) -> crate::Logs = LOGS, ASKS_NODES;
+    tell_logs(host: &str; answer: crate::LogAnswer) -> () = REPORT_LOGS;
+    client_ca() -> ClientCa = CLIENT_CA;
+    rotate_client_ca(; step: RotateClientCa) -> ClientCa = ROTATE_CLIENT_CA;
     /// The state of the config servers, as the text of a file.
     backup() -> String = CONFIG_BACKUP;
 
@@ -204,6 +209,7 @@ methods! {
     // Requests of agents
     leave_host(host: &str) -> () = HANDOVER, AWAIT_LEADER;
     certify(host: &str; request: CertificateRequest) -> Issued = CERTIFY;
+    certify_instance(host: &str; request: InstanceCertificateRequest) -> InstanceCertificate = CERTIFY_INSTANCE;
     tell_top_keys(host: &str; answer: TopKeysAnswer) -> () = REPORT_TOP_KEYS;
     tell_transfer(host: &str; report: TransferReport) -> () = REPORT_TRANSFER;
 }

@@ -4,9 +4,9 @@ use super::declaration::Rule::{Anyone, Newcomer};
 use super::declaration::{ADMINISTRATOR, Call, Retry, Scope, delete, get, patch, post};
 use super::query;
 use crate::{
-    AddServer, Capacity, ChangeHost, ClusterStatus, CreateInvite, HostStatus, InviteStatus,
-    Invited, JoinAnswer, JoinRequest, RebalancePlan, RebalanceRequest, ServerAdded, Settings,
-    Status, TrustStatus,
+    AddServer, Capacity, ChangeHost, ClientCa, ClusterStatus, CreateInvite, HostStatus,
+    InviteStatus, Invited, JoinAnswer, JoinRequest, RebalancePlan, RebalanceRequest,
+    RotateClientCa, ServerAdded, Settings, Status, TrustStatus,
 };
 
 pub const CLUSTER: Call<(), ClusterStatus> =
@@ -57,4 +57,10 @@ pub const ROTATE_TRUST: Call<(), TrustStatus> = post(
     ADMINISTRATOR,
     "Replace the authority of the cluster, and all certificates",
 );
+pub const CLIENT_CA: Call<(), ClientCa> =
+    get("/v1/trust/clients", Anyone, "The CA that clients of instances need for TLS")
+        .scope(Scope::Unlimited);
+pub const ROTATE_CLIENT_CA: Call<RotateClientCa, ClientCa> =
+    post("/v1/trust/clients", ADMINISTRATOR, "Replace the CA for clients, in two steps")
+        .retry(Retry::Idempotent);
 pub const CONFIG_BACKUP: Call<(), String> = post("/v1/backup", ADMINISTRATOR, "The state of the config servers, as the text of a file. It holds secrets, including the authority's key").retry(Retry::Always);

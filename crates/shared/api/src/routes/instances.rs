@@ -31,6 +31,12 @@ pub const ADVICE: Call<(), Advice> = get(
     VIEWER,
     "Suggest settings from the measurements of the last day",
 );
+pub const LOGS: Call<(), crate::Logs> =
+    get("/v1/instances/{name}/logs", OPERATOR, "The logs of all nodes and proxies").query(&[
+        query::LOG_CURSOR,
+        query::LOG_LINES,
+        query::LOG_PROCESS,
+    ]);
 pub const INSTANCE_SETTINGS: Call<(), InstanceSettings> = get(
     "/v1/instances/{name}/settings",
     Anyone,

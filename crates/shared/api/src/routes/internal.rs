@@ -5,8 +5,8 @@ use trust::Issued;
 
 use super::declaration::{Call, Retry, Untyped, from_agent, from_server};
 use crate::{
-    CertificateRequest, HostOrders, HostReport, JoiningHost, MetricsReport, Renewal, Renewed,
-    TopKeysAnswer, TransferReport,
+    CertificateRequest, HostOrders, HostReport, InstanceCertificate, InstanceCertificateRequest,
+    JoiningHost, LogAnswer, MetricsReport, Renewal, Renewed, TopKeysAnswer, TransferReport,
 };
 
 pub const SYNC: Call<HostReport, HostOrders> =
@@ -22,12 +22,18 @@ pub const HANDOVER: Call<(), ()> =
         .retry(Retry::Never);
 pub const REPORT_TOP_KEYS: Call<TopKeysAnswer, ()> =
     from_agent("/v1/hosts/{host}/topkeys", "The hot or big keys of a node");
+pub const REPORT_LOGS: Call<LogAnswer, ()> =
+    from_agent("/v1/hosts/{host}/logs", "The parts of logs that the orders have asked for");
 pub const REPORT_TRANSFER: Call<TransferReport, ()> =
     from_agent("/v1/hosts/{host}/transfer", "The worker's state of archives, backups and jobs");
 pub const REPORT_METRICS: Call<MetricsReport, ()> =
     from_agent("/v1/hosts/{host}/metrics", "Metrics of the host's processes").local();
 pub const CERTIFY: Call<CertificateRequest, Issued> =
     from_agent("/v1/hosts/{host}/certificates", "Sign a key of the host's agent, nodes or proxies");
+pub const CERTIFY_INSTANCE: Call<InstanceCertificateRequest, InstanceCertificate> = from_agent(
+    "/v1/hosts/{host}/instance-certificates",
+    "Sign the key that an instance uses for its clients on this host",
+);
 pub const SERVER_REVISION: Untyped =
     from_server(&Method::GET, "/v1/raft/newest", "The newest revision, if this server leads");
 pub const SERVER_CERTIFICATE: Untyped =

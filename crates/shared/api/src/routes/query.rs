@@ -22,6 +22,12 @@ const fn boolean(name: &'static str, description: &'static str) -> Parameter {
 }
 
 pub(super) const AFTER: Parameter = integer("after", "Only entries with a higher number.");
+pub(super) const LOG_CURSOR: Parameter =
+    text("after", "The `cursor` of an earlier answer: only newer lines.");
+pub(super) const LOG_LINES: Parameter =
+    integer("lines", "Without `after`: this many of the last lines, 0 to 1000; default 100.");
+pub(super) const LOG_PROCESS: Parameter =
+    text("process", "Only these nodes and proxies, such as `node-3,proxy-1`.");
 pub(super) const ALL: Parameter =
     text("all", "With any value: all metrics, even if this server does not lead.");
 pub(super) const ANY_PORT: Parameter =

@@ -6,7 +6,7 @@ use super::declaration::{
 };
 use super::query;
 use crate::{
-    ApiToken, ChangePerson, CreateLink, CreateToken, Link, OpenId, OpenSession, Person,
+    ApiToken, Approval, ChangePerson, CreateLink, CreateToken, Link, OpenId, OpenSession, Person,
     SessionStatus, SignIn, SignInWays, TokenCreated,
 };
 
@@ -29,6 +29,13 @@ pub const SESSION: Call<(), SessionStatus> =
 pub const SIGN_IN: Call<SignIn, SessionStatus> =
     post("/v1/session", Newcomer, "Sign in with a password or a link; the answer sets a cookie")
         .scope(Scope::Unlimited);
+pub const APPROVE_SIGN_IN: Call<Approval, ()> = post(
+    "/v1/session/approvals",
+    VIEWER,
+    "Let the command line that shows this code sign in as the caller",
+)
+.scope(Scope::Unlimited)
+.retry(Retry::Idempotent);
 pub const SIGN_OUT: Call<(), ()> =
     delete("/v1/session", VIEWER, "Sign out").scope(Scope::Unlimited);
 pub const SIGN_IN_WAYS: Call<(), SignInWays> =

@@ -1,5 +1,7 @@
 //! `pollux host run`: equal hosts found one cluster, change their addresses, and come back with empty directories.
 
+mod endpoints;
+
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

@@ -145,6 +145,7 @@ impl State {
             proxies: 0,
             share_hosts: false,
             autoscaling: None,
+            labels: Default::default(),
             deleting: false,
         };
         instance.set_zones(zones);

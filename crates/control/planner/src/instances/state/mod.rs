@@ -2,5 +2,6 @@
 
 pub(crate) mod creation;
 mod deletion;
+mod labels;
 pub(crate) mod settings;
 pub(crate) mod specs;

@@ -110,6 +110,7 @@ impl State {
 
     fn params_in_force(&self, instance: &Instance) -> BTreeMap<String, String> {
         let mut params = instance.params.clone();
+        params.remove(crate::placement::addresses::TLS_PEM);
         if self.suspends_transactions(instance, self.capabilities.common) {
             params.remove(CROSS_SLOT_TRANSACTIONS);
         }

@@ -1,6 +1,7 @@
 //! The command line on another machine: without the cluster's directory, and with the rights of one user.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
@@ -10,6 +11,7 @@ use testkit::site::Site;
 use testkit::wait::eventually;
 
 use super::super::POLLUX;
+use super::people::ask;
 
 /// A home with nothing of the cluster in it.
 struct Laptop {
@@ -24,12 +26,17 @@ impl Laptop {
         Laptop { home: tempfile::tempdir().unwrap(), variables }
     }
 
-    /// Whether the command has succeeded, and all that it has printed.
-    fn try_run(&self, line: &str) -> (bool, String) {
+    fn command(&self, line: &str) -> Command {
         let mut command = Command::new(POLLUX);
         command.args(line.split(' ')).current_dir(&self.home).stdin(Stdio::null()).env_clear();
         command.env("HOME", self.home.path()).env("PATH", std::env::var_os("PATH").unwrap());
-        let output = command.envs(self.variables.clone()).output().unwrap();
+        command.envs(self.variables.clone());
+        command
+    }
+
+    /// Whether the command has succeeded, and all that it has printed.
+    fn try_run(&self, line: &str) -> (bool, String) {
+        let output = self.command(line).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         (output.status.success(), text)
     }
@@ -51,32 +58,15 @@ impl Laptop {
 fn walk_as_operator(bob: &Laptop) {
     for line in [
         "status",
-        "instance list",
-        "instance show default",
-        "instance set default timeout=100",
+        "instance set default timeout=100 --label team=shop",
         "instance failover default",
-        "access allow default 127.0.0.0/8",
-        "backup list default",
-        "operation list",
-        "host list",
-        "config list",
-        "events",
-        "alarm list",
         "context use prod",
     ] {
         bob.run(line);
     }
-    for line in [
-        "instance create other --port 1",
-        "instance delete default --yes",
-        "user add eve --role administrator --no-password",
-        "user token create more",
-        "host invite",
-        "trust rotate",
-        "config backup config.json",
-    ] {
-        bob.refused(line, "bob has the role operator");
-    }
+    assert!(bob.run("instance list --label team=shop").contains("default"));
+    assert!(!bob.run("instance list --label team=other").contains("default"));
+    bob.refused("instance delete default --yes", "bob has the role operator");
 }
 
 /// A running instance gets TLS, and `connect` follows.
@@ -96,6 +86,8 @@ fn connect_with_tls(bob: &Laptop) {
     let get = format!("connect default --cacert {} -- GET key", ca.display());
     eventually("an answer with TLS", || (bob.try_run(&get).1 == "1\n").then_some(()));
     bob.refused("connect default --no-tls", "only TLS");
+    bob.run("instance set default --unset tls-cert-file --unset tls-key-file");
+    assert_eq!(bob.run("connect default -- GET key"), "1\n", "with the cluster's CA");
 }
 
 #[test]
@@ -161,4 +153,102 @@ fn a_user_works_without_the_directory_of_the_cluster() {
     assert!(!bob.run(&format!("login {url} --token-file token --context ci")).contains(token));
     assert!(!bob.run("context list --json").contains(token));
     bob.refused(&format!("login {url} --token wrong"), "the token is not known");
+}
+
+/// The commands of the reference that have no subcommands.
+fn all_commands() -> Vec<&'static str> {
+    let page = include_str!("../../../../../../../docs/reference/command-line.md");
+    let all = Vec::from_iter(page.lines().filter_map(|line| {
+        line.trim_start_matches('#').strip_prefix(" pollux ").filter(|_| line.starts_with('#'))
+    }));
+    let has_subcommands =
+        |name: &str| all.iter().any(|other| other.starts_with(&format!("{name} ")));
+    all.iter().copied().filter(|name| !has_subcommands(name)).collect()
+}
+
+/// The files that the lines of rights.txt name.
+fn write_files(laptop: &Laptop) {
+    let access = protocol::global::GlobalAccess { id: "1".repeat(32), secret: "2".repeat(64) };
+    let token = api::GlobalToken {
+        name: "other".to_owned(),
+        access,
+        gateways: vec!["127.0.0.1:1".to_owned()],
+    };
+    let program = format!("#!/bin/sh\nexec '{POLLUX}' \"$@\"\n");
+    for (name, text) in
+        [("file", "10.0.0.0/8\n".to_owned()), ("token", token.to_string()), ("program", program)]
+    {
+        fs::write(laptop.home.path().join(name), text).unwrap();
+    }
+}
+
+/// Approves the code of `login --browser` as the console does.
+fn sign_in_by_browser(laptop: &Laptop, url: &str) {
+    let mut login =
+        laptop.command(&format!("login {url} --browser")).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(login.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let code = lines.nth(1).unwrap().to_lowercase();
+    let address = url.strip_prefix("http://").unwrap();
+    let (_, answer) =
+        ask(address, "POST /v1/session", "", r#"{"name": "bob", "password": "correct horse"}"#);
+    let after =
+        |mark: &str, end: char| answer.split_once(mark).unwrap().1.split(end).next().unwrap();
+    let (cookie, csrf) = (after("set-cookie: ", ';'), after("\"csrf\":\"", '"'));
+    let headers = format!("cookie: {cookie}\r\norigin: {url}\r\n{}: {csrf}\r\n", api::CSRF_HEADER);
+    let body = format!(r#"{{"code": "{code}"}}"#);
+    assert_eq!(ask(address, "POST /v1/session/approvals", "", &body).0, 401);
+    assert_eq!(ask(address, "POST /v1/session/approvals", &headers, &body).0, 200);
+    let rest = String::from_iter(lines);
+    assert!(login.wait().unwrap().success() && rest.contains("as bob (operator)"), "{rest}");
+}
+
+#[test]
+fn each_command_has_the_rights_of_its_user() {
+    let table = include_str!("rights.txt").lines().filter(|line| !line.starts_with('#'));
+    let table = Vec::from_iter(
+        table.filter_map(|line| line.split_once(' ')).map(|(role, line)| (role, line.trim())),
+    );
+    for name in all_commands() {
+        let is_listed =
+            |(_, line): &(&str, &str)| format!("{line} ").starts_with(&format!("{name} "));
+        assert!(table.iter().any(is_listed), "rights.txt lacks `{name}`");
+    }
+    let site = Site::running(POLLUX, &[]);
+    let added = site.run(&["user", "add", "bob", "--role", "operator", "--password=correct horse"]);
+    let url = added
+        .split_whitespace()
+        .find(|word| word.starts_with("http://"))
+        .unwrap()
+        .trim_end_matches('/');
+    let operator = Laptop::new(&[]);
+    sign_in_by_browser(&operator, url);
+    let token = site.run_line("user token create ci --role viewer");
+    let viewer =
+        Laptop::new(&[("POLLUX_URL", url), ("POLLUX_TOKEN", token.lines().next().unwrap())]);
+    let roles = ["viewer", "operator", "administrator"];
+    let mut wrong = Vec::new();
+    for (laptop, own) in [viewer, operator].iter().zip(0..) {
+        write_files(laptop);
+        for (role, line) in &table {
+            let Some(needed) = roles.iter().position(|known| known == role).filter(|it| *it >= own)
+            else {
+                continue;
+            };
+            // An operator's changes must not take time, so they name no instance.
+            let line = if own == 1 && needed == 1 {
+                line.replace("default", "absent")
+            } else {
+                (*line).to_owned()
+            };
+            let (_, text) = laptop.try_run(&line);
+            let is_refused = text.contains("the role ");
+            if is_refused != (needed > own)
+                || text.contains("pollux-data")
+                || text.contains("Usage:")
+            {
+                wrong.push(format!("{} runs `{line}`: {text}", roles[own]));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

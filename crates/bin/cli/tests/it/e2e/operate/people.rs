@@ -15,7 +15,7 @@ use testkit::wait::eventually;
 use super::super::POLLUX;
 
 /// One request; returns the status, and everything that follows it. `headers`: lines with their ends.
-fn ask(address: &str, request: &str, headers: &str, body: &str) -> (u16, String) {
+pub(super) fn ask(address: &str, request: &str, headers: &str, body: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("a config server");
     let length = body.len();
     write!(

@@ -33,6 +33,18 @@ fn figures_show_who_is_busy() {
     let unknown = site.pollux(&["top", "nothing"]);
     let text = String::from_utf8_lossy(&unknown.stderr).into_owned();
     assert!(!unknown.status.success() && text.contains("there is no instance nothing"), "{text}");
+    let console = site
+        .printed()
+        .split_whitespace()
+        .find_map(|it| Some(it.strip_prefix("http://")?.split('/').next()?.to_owned()));
+    let (_, page) = super::people::ask(&console.unwrap(), "GET /metrics", "", "");
+    for name in ["pollux_command_calls_total{", "pollux_command_seconds_total{"] {
+        assert!(
+            page.lines()
+                .any(|it| it.starts_with(name) && it.contains(r#"role="master",command="set"}"#)),
+            "{page}"
+        );
+    }
     let chart = "/v1/metrics?subjects=instance/default&names=commands_write&points=2000";
     eventually("the writes in a chart", || {
         write();

@@ -1,9 +1,6 @@
-//! Hears of config servers that the agent cannot know: when all of those it was told of are lost, and others were founded from a backup.
+//! The port of the agent. Relays of other hosts call there, and so do config servers that the agent does not know.
 //!
-//! ```text
-//!   <agent's directory>/summons.port   the port, kept over restarts: the config servers know it
-//!   config server --Summons, one line--> agent --> asks there as well, and by TLS where the cluster has an authority
-//! ```
+//! The config servers know the port, so `summons.port` in the agent's directory keeps it over restarts.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -16,13 +13,18 @@ use api::client::Client;
 use base::ClusterId;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::network::relay::hop;
+
 const PORT_FILE: &str = "summons.port";
-/// Longest line.
+/// The longest first line.
 const BYTES_MAX: u64 = 4096;
-/// One caller at a time, and none for longer.
+/// How long a caller may take.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// Further callers wait in the queue of the socket.
+const CALLERS_MAX: usize = 128;
 
 /// Opens the `fixed` port, or the port that the agent of `dir` had the last time, if that port is free. `None`: no port could be opened.
 pub(crate) async fn open(dir: &Path, ip: IpAddr, fixed: Option<u16>) -> Option<TcpListener> {
@@ -39,12 +41,12 @@ pub(crate) async fn open(dir: &Path, ip: IpAddr, fixed: Option<u16>) -> Option<T
             if last != Some(port)
                 && let Err(error) = base::file::replace(&file, port.to_string().as_bytes())
             {
-                tracing::warn!(%error, "the port for summons is another one after the next start");
+                tracing::warn!(%error, "the agent has another port after the next start");
             }
             Some(listener)
         }
         Err(error) => {
-            tracing::warn!(%error, "new config servers could not call this host");
+            tracing::warn!(%error, "neither relays nor new config servers can call this host");
             None
         }
     }
@@ -55,30 +57,39 @@ pub(crate) async fn listen(
     listener: Option<TcpListener>,
     client: Arc<Client>,
     cluster: ClusterId,
-    secret: String,
+    secret: Arc<str>,
 ) {
     let Some(listener) = listener else { return };
+    let mut callers = JoinSet::new();
     loop {
-        match listener.accept().await {
-            Ok((stream, peer)) => match timeout(PATIENCE, hear(stream, cluster, &secret)).await {
-                Ok(Some(servers)) => {
-                    tracing::info!(%peer, ?servers, "heard of config servers");
-                    client.add(&servers);
-                }
-                Ok(None) | Err(_) => tracing::debug!(%peer, "not understood"),
-            },
-            Err(error) => {
-                tracing::debug!(%error, "no connection");
-                sleep(PATIENCE).await;
-            }
+        while callers.try_join_next().is_some() {}
+        if callers.len() >= CALLERS_MAX {
+            callers.join_next().await;
         }
+        let Ok((stream, peer)) = listener.accept().await else {
+            sleep(PATIENCE).await;
+            continue;
+        };
+        let (client, secret) = (Arc::clone(&client), Arc::clone(&secret));
+        callers.spawn(async move {
+            if let Ok(Some(servers)) = timeout(PATIENCE, hear(stream, cluster, &secret)).await {
+                tracing::info!(%peer, ?servers, "heard of config servers");
+                client.add(&servers);
+            }
+        });
     }
 }
 
-/// What the caller has to say, if it is one of ours.
+/// Serves one caller. Returns the config servers that a [`Summons`] of this cluster names.
 async fn hear(mut stream: TcpStream, cluster: ClusterId, secret: &str) -> Option<Vec<String>> {
     let mut line = String::new();
     BufReader::new((&mut stream).take(BYTES_MAX)).read_line(&mut line).await.ok()?;
+    if line == hop::GREETING {
+        if let Err(error) = hop::answer(stream, secret).await {
+            tracing::debug!(%error, "a relayed client was lost");
+        }
+        return None;
+    }
     let summons: Summons = serde_json::from_str(&line).ok()?;
     let config_servers = summons.config_servers(cluster, secret)?;
     if !config_servers.iter().all(|text| text.parse::<SocketAddr>().is_ok()) {
