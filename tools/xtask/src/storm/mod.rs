@@ -35,6 +35,7 @@ mod operator;
 mod regions;
 pub(crate) mod scripts;
 mod searcher;
+mod tls;
 mod upgrade;
 mod values;
 mod writers;

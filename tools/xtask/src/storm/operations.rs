@@ -16,7 +16,7 @@ use super::ledger::Window;
 use super::operator::Operator;
 use super::{
     INSTANCE, PORT, auto_groups, churn, growth, hosts, import, instance, locked, lost_zone,
-    migration, no_disk, upgrade, values,
+    migration, no_disk, tls, upgrade, values,
 };
 
 pub(super) struct Operation {
@@ -46,6 +46,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation { name: "zones", what: "a zone is failed over and back", weight: 1, run: zones },
     Operation { name: "failover", what: "a master hands over", weight: 2, run: failover },
+    Operation {
+        name: "tls",
+        what: "TLS opens at all hosts, gets a new CA, and closes",
+        weight: 1,
+        run: tls::run,
+    },
     Operation { name: "parameter", what: "encodings change", weight: 1, run: parameter },
     Operation {
         name: "proxy-mode",

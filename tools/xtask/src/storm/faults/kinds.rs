@@ -255,9 +255,9 @@ fn clock(scene: &mut Scene<'_>) -> Struck {
                 let mut client = Client::connect_within(&endpoint, Duration::from_secs(2))?;
                 client.call(&[b"DEBUG", b"POLLUX-CLOCK", skew_ms.as_bytes()])
             });
-            // Only the master accepts connections on this port.
             if told.is_ok_and(|reply| reply == Response::Simple("OK".into())) {
                 struck.insert(instance.to_owned());
+                break;
             }
         }
     }
