@@ -25,7 +25,12 @@ export const Page = (self) => {
         `As ${person().name}`,
         isApproved
           ? h("p", null, "Approved. If your terminal still waits, the code had a mistake: load this page again.")
-          : h("div", { class: "stack" }, h("p", null, warning), part(Form, { fields, submit: "Approve", run: approve })),
+          : h(
+              "div",
+              { class: "stack" },
+              h("p", null, warning),
+              part(Form, { fields, submit: "Approve", run: approve }),
+            ),
       ),
     );
 };
