@@ -368,14 +368,27 @@ impl Machines {
     }
 
     /// The disks end with a failed test, so its output gets the ends of their logs.
+    /// A program that has ended by itself is the likeliest cause, and comes first.
     #[expect(clippy::print_stderr, reason = "the output of a failed test")]
-    fn print_logs(&self, host: usize) {
-        let Machine { disk, programs, .. } = &self.machines[host];
-        for name in programs.iter().map(|program| format!("{}.log", program.words[0])) {
-            let log = std::fs::read_to_string(disk.inside().join(&name)).unwrap_or_default();
-            let skipped = log.lines().count().saturating_sub(SHOWN_LOG_LINES);
-            let end = Vec::from_iter(log.lines().skip(skipped)).join("\n");
-            eprintln!("{name} of host {} ends with:\n{end}", NAMES[host]);
+    fn print_logs(&mut self) {
+        let mut logs = Vec::new();
+        for (Machine { disk, programs, .. }, host) in self.machines.iter_mut().zip(NAMES) {
+            for Program { words, child } in programs {
+                let exit = child.as_mut().and_then(|child| child.try_wait().ok()?);
+                let name = format!("{}.log", words[0]);
+                let log = std::fs::read_to_string(disk.inside().join(&name)).unwrap_or_default();
+                let skipped = log.lines().count().saturating_sub(SHOWN_LOG_LINES);
+                let end = Vec::from_iter(log.lines().skip(skipped)).join("\n");
+                let state = exit.map(|exit| format!(" ({exit})")).unwrap_or_default();
+                logs.push((
+                    exit.is_none(),
+                    format!("{name} of host {host}{state} ends with:\n{end}"),
+                ));
+            }
+        }
+        logs.sort_by_key(|(runs, _)| *runs);
+        for (_, text) in logs {
+            eprintln!("{text}");
         }
     }
 
@@ -560,10 +573,10 @@ fn master(instance: &Value) -> Option<Master> {
 
 impl Drop for Machines {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.print_logs();
+        }
         for host in 0..self.machines.len() {
-            if std::thread::panicking() {
-                self.print_logs(host);
-            }
             self.lose_power(host);
         }
     }

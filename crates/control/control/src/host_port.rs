@@ -39,7 +39,7 @@ impl HostPort {
             .route("/ready", get(ready))
             .route(greeting::PATH, post(greet))
             .layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX));
-        axum::serve(Listener::new(listener, None), router.with_state(self)).await
+        axum::serve(Listener::start(listener, None).0, router.with_state(self)).await
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use auth::Auth;
 use axum::Router;
 use browser::Browser;
+use futures_util::future::join_all;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -33,6 +34,8 @@ use crate::{
 
 /// How long requests that are being answered may take after the order to stop.
 const DRAIN: Duration = Duration::from_millis(500);
+/// How long a stop waits for aborted tasks. A task that is stuck on a disk cannot end.
+const ABORT_MAX: Duration = Duration::from_secs(5);
 
 /// A config server that runs in this process.
 #[derive(Debug)]
@@ -179,7 +182,8 @@ impl Server {
             // A dropped sender means the same.
             drop(stopped.wait_for(|stop| *stop).await);
         };
-        let listener = rest::Listener::new(listener, credentials);
+        let (listener, accepting) = rest::Listener::start(listener, credentials);
+        tasks.push(accepting);
         let counted = Arc::clone(&metrics).counting(router(&options, services, browser));
         let service = counted.into_make_service_with_connect_info::<rest::Caller>();
         let serve = axum::serve(listener, service).with_graceful_shutdown(until);
@@ -217,7 +221,7 @@ impl Server {
         }
     }
 
-    /// Stops: no new requests, no decisions, no part in Raft.
+    /// Stops: no new requests, no decisions, no part in Raft. The next server can then have the ports and the files.
     pub async fn stop(mut self) {
         self.tasks.iter().for_each(JoinHandle::abort);
         self.stop.send_replace(true);
@@ -230,6 +234,8 @@ impl Server {
         self.metrics.close().await;
         self.records.close();
         self.regions.close();
+        // An aborted task keeps its sockets until a thread of the runtime has dropped the task.
+        drop(tokio::time::timeout(ABORT_MAX, join_all(self.tasks)).await);
         self.controller.consensus.shutdown().await;
     }
 }
@@ -321,7 +327,7 @@ mod tests {
         let term = eventually_async("a leader", async || leader()).await.term;
         group().for_each(Consensus::stop_election_timer);
         eventually_async("a later term", async || {
-            futures_util::future::join_all(group().map(Consensus::hand_over)).await;
+            join_all(group().map(Consensus::hand_over)).await;
             group().any(|consensus| consensus.servers().term > term).then_some(())
         })
         .await;

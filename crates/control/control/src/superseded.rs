@@ -38,7 +38,8 @@ pub(crate) async fn serve(options: &Options, servers: Vec<String>) -> Result<(),
     let listen = |source| StartError::Listen { address: options.listen, source };
     let listener = TcpListener::bind(options.listen).await.map_err(listen)?;
     let signer = options.signer()?;
-    let listener = Listener::new(listener, signer.as_ref().map(|signer| signer.credentials()));
+    let (listener, _) =
+        Listener::start(listener, signer.as_ref().map(|signer| signer.credentials()));
     tracing::warn!(?servers, "superseded: other config servers were founded from a backup");
     let answer = move || {
         let text = match servers.first() {

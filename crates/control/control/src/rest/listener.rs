@@ -20,7 +20,7 @@ use perimeter::throttle::ThrottledWarning;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use trust::{Credentials, Name, Peers};
@@ -59,7 +59,7 @@ type Arrival = (Box<dyn Stream>, Caller);
 #[derive(Debug)]
 pub(crate) struct Listener {
     arrivals: mpsc::Receiver<Arrival>,
-    accepting: JoinHandle<()>,
+    accepting: AbortHandle,
 }
 
 impl Drop for Listener {
@@ -69,11 +69,15 @@ impl Drop for Listener {
 }
 
 impl Listener {
-    /// Without credentials connections are plain.
-    pub(crate) fn new(listener: TcpListener, credentials: Option<&Arc<Credentials>>) -> Listener {
+    /// Without credentials connections are plain. The port is free when the returned task has ended.
+    pub(crate) fn start(
+        listener: TcpListener,
+        credentials: Option<&Arc<Credentials>>,
+    ) -> (Listener, JoinHandle<()>) {
         let tls = credentials.map(|own| TlsAcceptor::from(own.acceptor(Peers::Anybody)));
         let (sender, arrivals) = mpsc::channel(1);
-        Listener { arrivals, accepting: tokio::spawn(accept(listener, tls, sender)) }
+        let accepting = tokio::spawn(accept(listener, tls, sender));
+        (Listener { arrivals, accepting: accepting.abort_handle() }, accepting)
     }
 }
 
@@ -84,7 +88,7 @@ impl axum::serve::Listener for Listener {
     async fn accept(&mut self) -> Arrival {
         match self.arrivals.recv().await {
             Some(arrival) => arrival,
-            // The task that accepts ends with this listener only.
+            // The server stops.
             None => std::future::pending().await,
         }
     }
