@@ -1,6 +1,6 @@
 //! The metrics that a node has for each command. A report names them `command/<counter>/<command>`, beside those of `base::metric`.
 //!
-//! Only Prometheus gets these counters: config servers keep no history of them. CONFIG RESETSTAT sets them back.
+//! Only Prometheus gets these counters: config servers keep no history of them.
 
 const PREFIX: &str = "command/";
 

@@ -6,7 +6,8 @@
 //! Invariants
 //! - An answer takes less than 50 µs of the executor, however many clients and keys there are.
 //! - Counters grow as long as the process lives, whatever CONFIG RESETSTAT does to those that INFO shows.
-//!   Only the counters of single commands are those of INFO.
+
+use std::collections::BTreeMap;
 
 use base::Tick;
 use base::metric::{Class, Figures};
@@ -23,6 +24,9 @@ use crate::server::node::Node;
 /// A metric and its value.
 type Figure = (&'static str, u64);
 
+/// By the name of a command: a value for each of [`COUNTERS`].
+type ByCommand = BTreeMap<&'static str, [u64; COUNTERS.len()]>;
+
 /// Counters that CONFIG RESETSTAT sets back.
 const RESETTABLE: usize = 17;
 
@@ -32,13 +36,19 @@ pub(crate) struct Metrics {
     began: Tick,
     /// What CONFIG RESETSTAT has taken from each of the counters.
     taken: [u64; RESETTABLE],
+    taken_by_command: ByCommand,
     /// Memory of all clients, as the last walk through them has found (bytes).
     pub(crate) clients_bytes: u64,
 }
 
 impl Metrics {
     pub(crate) fn new(began: Tick) -> Metrics {
-        Metrics { began, taken: [0; RESETTABLE], clients_bytes: 0 }
+        Metrics {
+            began,
+            taken: [0; RESETTABLE],
+            taken_by_command: ByCommand::new(),
+            clients_bytes: 0,
+        }
     }
 }
 
@@ -63,18 +73,29 @@ pub(crate) fn figures(cx: &mut NodeContext<'_>) -> Figures {
     for (class, durations) in Class::ALL.into_iter().zip(&cx.node.env.counters.latencies) {
         figures.put_durations(class.latency(), durations);
     }
-    for (spec, stats) in cx.node.env.counters.commands() {
-        let values = [stats.calls, stats.ns_total / 1000, stats.failed + stats.rejected];
+    for (command, values) in by_command(cx) {
         for (counter, value) in COUNTERS.iter().zip(values).filter(|(_, value)| *value > 0) {
-            figures.put(&counter.report_name(spec.name), value);
+            figures.put(&counter.report_name(command), value);
         }
     }
     figures
 }
 
+/// Since the start of the process.
+fn by_command(cx: &NodeContext<'_>) -> ByCommand {
+    let mut totals = cx.node.metrics.taken_by_command.clone();
+    for (spec, stats) in cx.node.env.counters.commands() {
+        let values = [stats.calls, stats.ns_total / 1000, stats.failed + stats.rejected];
+        let total = totals.entry(spec.name).or_default();
+        total.iter_mut().zip(values).for_each(|(total, value)| *total += value);
+    }
+    totals
+}
+
 /// CONFIG RESETSTAT: what INFO shows counts from 0 again, and what is told here goes on.
 pub(crate) fn reset_counters(cx: &mut NodeContext<'_>) {
     let before = resettable(cx);
+    cx.node.metrics.taken_by_command = by_command(cx);
     cx.node.env.counters.reset();
     cx.node.front.net.reset_thread_stats();
     cx.command.keys.reset_tally();

@@ -100,11 +100,9 @@ fn counters_never_fall_while_the_process_lives() {
     call(&mut client, "CONFIG RESETSTAT");
     let after = figures(&mut agent);
     assert_eq!((before["command/calls/get"], before["command/errors/lpush"]), (2, 1));
-    for (name, value) in
-        before.iter().filter(|(name, _)| !protocol::command_metrics::is_of_command(name))
-    {
-        let metric = find(name.split('/').next().unwrap()).unwrap();
-        if metric.kind != Kind::Gauge {
+    for (name, value) in &before {
+        let is_gauge = || find(name.split('/').next().unwrap()).unwrap().kind == Kind::Gauge;
+        if protocol::command_metrics::is_of_command(name) || !is_gauge() {
             assert!(after.get(name).is_some_and(|after| after >= value), "{name}: {after:?}");
         }
     }
