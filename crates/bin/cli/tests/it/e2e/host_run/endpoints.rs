@@ -1,14 +1,17 @@
 //! The port of an instance at all hosts, with and without TLS, and the logs and metrics of these hosts.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader};
 use std::net::IpAddr;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
+use rustix::process::Signal;
 use testkit::certificates::Authority;
 use testkit::client::Client;
+use testkit::site::signal;
 use testkit::wait::{eventually, until};
 
-use super::{ALL, Peers};
+use super::{ALL, POLLUX, Peers};
 
 const CLIENT: [u8; 4] = [127, 0, 39, 100];
 
@@ -112,6 +115,20 @@ impl Peers {
         let last = self.run("logs a --lines 2 --process node-2");
         assert_eq!(last.lines().filter(|line| line.starts_with("node-2 ")).count(), 2, "{last}");
     }
+
+    /// `logs --follow` goes on when the host of the master and of a config server dies.
+    fn kill_first_host_and_follow_logs(&mut self) {
+        let mut command = Command::new("timeout");
+        command.args(["60", POLLUX, "logs", "a", "--follow", "--lines", "1"]);
+        let mut follower =
+            command.env("POLLUX_DIR", self.data(1)).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
+        assert!(lines.next().is_some(), "the last line before the failure");
+        self.kill(&[0]);
+        assert!(lines.any(|line| line.unwrap().contains("endpoint open")), "the new master");
+        signal(follower.id(), Signal::TERM);
+        follower.wait().unwrap();
+    }
 }
 
 #[test]
@@ -124,7 +141,7 @@ fn every_host_leads_to_the_master_also_with_tls_and_after_a_failure() {
     peers.require_tls();
     peers.check_other_ports();
     peers.replace_certificates();
-    peers.kill(&[0]);
+    peers.kill_first_host_and_follow_logs();
     peers.wait_served_with_tls(&[1, 2]);
 }
 
