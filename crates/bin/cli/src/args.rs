@@ -158,6 +158,11 @@ pub(crate) enum Command {
     Proxy(Proxy),
     /// Archive logs, make backups and restore them (started by the agent)
     Transfer(Transfer),
+    /// Keep relayed connections open while the agent restarts (started by the agent)
+    #[command(
+        after_help = "Example:\n  pollux hold\n\nIts standard input is a socket of the agent."
+    )]
+    Hold,
     /// Print the version
     Version {
         /// Print JSON, with the capabilities of this program

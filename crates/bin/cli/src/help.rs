@@ -19,7 +19,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Monitoring", &["health", "top", "logs", "events", "alarm", "notify", "audit", "log"]),
     ("Cluster", &["host", "agent", "config", "zone", "upgrade", "drill", "user", "trust"]),
     ("This program", &["help", "version", "completion"]),
-    ("Internal", &["node", "proxy", "transfer"]),
+    ("Internal", &["node", "proxy", "transfer", "hold"]),
 ];
 
 /// Embeds the listed pages of `docs`, as pairs of name and text.

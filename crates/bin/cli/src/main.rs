@@ -184,6 +184,7 @@ fn run(command: Command, at: &At) -> Result<()> {
             log_to_stderr("info");
             roles::transfer(&args)
         }
+        Command::Hold => roles::hold(),
         Command::Server(args) => server::run(&args.words),
         Command::Version { json: true } => {
             out::say_json(&api::ProgramVersion::own());

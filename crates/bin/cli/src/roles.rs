@@ -182,6 +182,12 @@ pub(crate) fn transfer(args: &args::Transfer) -> Result<()> {
     transfer::run(options, input, output).context("the worker")
 }
 
+/// `pollux hold`
+pub(crate) fn hold() -> Result<()> {
+    let listener = std::os::fd::AsFd::as_fd(&io::stdin()).try_clone_to_owned()?;
+    agent::hold(listener).context("no agent has taken the connections")
+}
+
 /// Leaves word for the agent where a node or proxy hears it, and which process it is.
 pub(crate) fn announce(dir: &Path, role: &str, address: SocketAddr) -> Result<()> {
     let told = [("address", address.to_string()), ("pid", std::process::id().to_string())];

@@ -118,12 +118,16 @@ pub async fn run(options: Options, mut stop: watch::Receiver<Stop>) -> Result<()
     agent.find_nodes().map_err(failed(&options.nodes_dir))?;
     agent.proxies.find().map_err(failed(&options.proxies_dir))?;
     agent.tend_relays();
+    agent.relays.take_over();
     agent.instruct();
     loop {
         let mode = *stop.borrow_and_update();
         match mode {
             Stop::No => {}
-            Stop::Leave => return Ok(()),
+            Stop::Leave => {
+                agent.relays.hand_over(&options.binary).await;
+                return Ok(());
+            }
             Stop::Drain => {
                 agent.hand_over(&client).await;
                 agent.drain(&client).await;
@@ -260,7 +264,7 @@ impl Keepers {
             cuts: Cuts::begin(&options.dir, options.cluster, options.listen),
             addresses: Addresses::open(Arc::clone(&host)),
             listeners: Listeners::default(),
-            relays: Relays::new(options.secret.clone(), options.listen),
+            relays: Relays::new(options.cluster, options.secret.clone(), options.listen),
             instance_certificates: Arc::new(InstanceCertificates::open(
                 &options.dir,
                 &options.host,

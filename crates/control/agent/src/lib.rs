@@ -31,6 +31,7 @@ pub use basics::machine_id::machine_id;
 pub use control::config_backup::BACKUP_FILE;
 pub use control::orders::told_config_servers;
 pub use host::{Options, RunError, Stop, run};
+pub use network::relay::handover::hold;
 pub use nodes::supervisor::DAMAGE_FILE;
 pub use processes::decide::{self, Patience};
 pub use processes::lifecycle::kill_all;

@@ -36,6 +36,18 @@ impl PassingListener {
     }
 }
 
+impl From<OwnedFd> for PassingListener {
+    fn from(socket: OwnedFd) -> PassingListener {
+        PassingListener(socket.into())
+    }
+}
+
+impl From<PassingListener> for OwnedFd {
+    fn from(listener: PassingListener) -> OwnedFd {
+        listener.0.into()
+    }
+}
+
 impl PassingStream {
     /// `None`: no process of this user listens at `name`. `patience` bounds the connect, and each later read and write.
     pub fn connect(name: &str, patience: Duration) -> io::Result<Option<PassingStream>> {

@@ -112,11 +112,11 @@ fn journey_three_hosts_go_there_and_back_under_load() {
     });
     let go_on = || oracles.iter().for_each(|(_, oracle)| oracle.wait_for(100));
     go_on();
-    // Each of these clients is at the only proxy of its host, and never connects again.
-    let shop = site.instance("shop").expect("an instance");
-    let counters = [0, 1].map(|at| {
-        let client = Client::connect(shop["proxies"][at]["address"].as_str().expect("an address"));
-        load::count(client.expect("a client"), &[format!("counter{at}")], Duration::from_millis(20))
+    // None of these clients connects again. Two are at the only proxy of their hosts, and the third is relayed.
+    let counters = [1, 2, 3].map(|host| {
+        let address = format!("{}:7100", hosts.address(host));
+        let client = eventually("an open port", || Client::connect(&address).ok());
+        load::count(client, &[format!("counter{host}")], Duration::from_millis(20))
     });
 
     let newer = builds.broken_for("nothing");

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::time::timeout;
 
-const BUFFER_BYTES: usize = 64 << 10;
+pub(super) const BUFFER_BYTES: usize = 64 << 10;
 /// How long a client may go on sending after its server has closed. An earlier close would reset the connection, and a reset
 /// can overtake the server's last reply.
 const LINGER: Duration = Duration::from_secs(1);
@@ -21,20 +21,19 @@ thread_local! {
     static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; BUFFER_BYTES]);
 }
 
-/// Returns when the server has closed, or the client takes no more replies.
-pub(super) async fn both_ways(mut client: TcpStream, mut server: TcpStream) {
-    let (from_client, to_client) = client.split();
-    let (from_server, to_server) = server.split();
+/// Returns when the server has closed, or the client takes no more replies. A later call can continue a cancelled call.
+///
+/// `sockets`: to the client and to the server. `unsent`: for each socket, the bytes that are read but not yet written.
+pub(super) async fn both_ways(sockets: &mut [TcpStream; 2], unsent: &mut [Vec<u8>; 2]) {
+    let [(mut from_client, to_client), (mut from_server, to_server)] =
+        sockets.each_mut().map(TcpStream::split);
+    let [unsent_replies, unsent_requests] = unsent;
     let mut requests = pin!(async {
-        let mut from_client = from_client;
-        if copy(&mut from_client, to_server).await.is_err() {
+        if copy(&mut from_client, to_server, unsent_requests).await.is_err() {
             let _ = tokio::io::copy(&mut from_client, &mut tokio::io::sink()).await;
         }
     });
-    let mut replies = pin!(async {
-        let mut from_server = from_server;
-        drop(copy(&mut from_server, to_client).await);
-    });
+    let mut replies = pin!(async { drop(copy(&mut from_server, to_client, unsent_replies).await) });
     tokio::select! {
         // A client that has closed its sending side still gets its replies.
         () = &mut requests => replies.await,
@@ -43,12 +42,20 @@ pub(super) async fn both_ways(mut client: TcpStream, mut server: TcpStream) {
 }
 
 /// Copies until the end of `from` or an error, and then closes the sending side of `to`.
-async fn copy(from: &mut ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+async fn copy(
+    from: &mut ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    unsent: &mut Vec<u8>,
+) -> io::Result<()> {
     let copied = async {
-        while let Some(rest) = poll_fn(|cx| forward(cx, from, &to)).await? {
-            to.write_all(&rest).await?;
+        loop {
+            while !unsent.is_empty() {
+                let sent = to.write(unsent).await?;
+                *unsent = unsent[sent..].to_vec();
+            }
+            let Some(rest) = poll_fn(|cx| forward(cx, from, &to)).await? else { return Ok(()) };
+            *unsent = rest;
         }
-        Ok(())
     };
     copied.await.and(to.shutdown().await)
 }

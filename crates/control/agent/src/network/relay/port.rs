@@ -11,9 +11,10 @@ use api::{Backoff, RelayTarget};
 use net::RelayedClient;
 use rustix::net::{Shutdown, shutdown, sockopt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
+use super::handover::Parked;
 use super::{copy, hop};
 use crate::basics::task::{OwnTask, tell};
 
@@ -38,6 +39,8 @@ pub(super) struct Shared {
     pub(super) own_address: IpAddr,
     /// One permit for each client.
     pub(super) clients: Arc<Semaphore>,
+    /// Set when the agent ends. Each connection is then sent there.
+    pub(super) parking: watch::Sender<Option<mpsc::UnboundedSender<Parked>>>,
 }
 
 /// Relays until it is dropped.
@@ -84,6 +87,15 @@ impl Port {
 
     pub(super) fn redirect(&self, targets: &[RelayTarget]) {
         tell(&self.targets, targets.to_vec());
+    }
+
+    /// Continues a connection of the former agent.
+    pub(super) fn adopt(&self, Parked { target, sockets, unsent, .. }: Parked) {
+        let relay = Arc::clone(&self.relay);
+        self.relay.admit(async move {
+            let [client, server] = sockets.map(|socket| TcpStream::from_std(socket.into()));
+            relay.carry(target, [client?, server?], unsent).await
+        });
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -164,16 +176,20 @@ impl Relay {
                 sleep(RETRY.pause(u32::MAX)).await;
                 continue;
             };
-            if let Ok(permit) = Arc::clone(&self.shared.clients).try_acquire_owned() {
-                let relay = Arc::clone(self);
-                tokio::spawn(async move {
-                    if let Err(error) = relay.pass_on(client, peer).await {
-                        tracing::debug!(%peer, %error, "a client was not passed on");
-                    }
-                    drop(permit);
-                });
-            }
+            self.admit(Arc::clone(self).pass_on(client, peer));
         }
+    }
+
+    /// Runs the task of a client, unless this host has too many clients.
+    fn admit(&self, client: impl Future<Output = io::Result<()>> + Send + 'static) {
+        let Ok(permit) = Arc::clone(&self.shared.clients).try_acquire_owned() else { return };
+        let address = self.address;
+        tokio::spawn(async move {
+            if let Err(error) = client.await {
+                tracing::debug!(%address, %error, "a client was not passed on");
+            }
+            drop(permit);
+        });
     }
 
     /// Tries the targets when they change, and when a client has failed. Costs nothing in between.
@@ -184,7 +200,7 @@ impl Relay {
         loop {
             let outcome = tokio::select! {
                 Ok(()) = targets.changed() => self.connect(None).await,
-                // The client has already waited.
+                // One attempt is enough, because the client has tried for the whole `PATIENCE`.
                 () = self.doubt.notified() => self.attempt(None).await,
             };
             if let Err(error) = outcome {
@@ -193,7 +209,7 @@ impl Relay {
         }
     }
 
-    async fn pass_on(&self, client: TcpStream, mut peer: SocketAddr) -> io::Result<()> {
+    async fn pass_on(self: Arc<Relay>, client: TcpStream, mut peer: SocketAddr) -> io::Result<()> {
         // A client on this host must not get the rights of a client on the server's host.
         if peer.ip().is_loopback() && !self.shared.own_address.is_loopback() {
             peer.set_ip(self.shared.own_address);
@@ -202,16 +218,30 @@ impl Relay {
         let connected = self.connect(Some(relayed)).await;
         let (target, server) = connected.inspect_err(|_| self.doubt.notify_one())?;
         set_up(&server)?;
-        let mut targets = self.targets.clone();
+        self.carry(target, [client, server], Default::default()).await
+    }
+
+    /// Copies until the connection ends, the target is replaced, or the agent ends.
+    async fn carry(
+        &self,
+        target: RelayTarget,
+        mut sockets: [TcpStream; 2],
+        mut unsent: [Vec<u8>; 2],
+    ) -> io::Result<()> {
+        let (mut targets, mut parking) = (self.targets.clone(), self.shared.parking.subscribe());
         let replaced = async {
             drop(targets.wait_for(|targets| !targets.contains(&target)).await);
             sleep(FAREWELL).await;
         };
-        tokio::select! {
-            () = copy::both_ways(client, server) => {}
-            () = replaced => {}
-        }
-        Ok(())
+        let agent_ends = async { parking.wait_for(Option::is_some).await.ok()?.clone() };
+        let parking = tokio::select! {
+            () = copy::both_ways(&mut sockets, &mut unsent) => return Ok(()),
+            Some(parking) = agent_ends => parking,
+            () = replaced => return Ok(()),
+        };
+        let [client, server] = sockets.map(|socket| socket.into_std().map(OwnedFd::from));
+        let parked = Parked { port: self.address, target, sockets: [client?, server?], unsent };
+        parking.send(parked).map_err(|_| io::ErrorKind::TimedOut.into())
     }
 
     /// Tries the targets in turn, for [`PATIENCE`].

@@ -19,7 +19,7 @@ const SECRET: &str = "a secret";
 struct Host {
     target: RelayTarget,
     is_stopped: Arc<AtomicBool>,
-    _agent: Runtime,
+    agent: Runtime,
 }
 
 impl Host {
@@ -45,7 +45,7 @@ impl Host {
                 }
             }
         });
-        Host { target, is_stopped, _agent: runtime }
+        Host { target, is_stopped, agent: runtime }
     }
 }
 
@@ -83,8 +83,12 @@ fn echo(driver: &mut Driver) {
 }
 
 fn relay_to(host: &Host) -> (Relays, SocketAddr) {
-    let listen = free_address();
-    let mut relays = Relays::new(SECRET.to_owned(), listen.ip());
+    relay_at(free_address(), host)
+}
+
+fn relay_at(listen: SocketAddr, host: &Host) -> (Relays, SocketAddr) {
+    // Tests run at the same time, and each needs its own holder.
+    let mut relays = Relays::new(ClusterId(listen.port().into()), SECRET.to_owned(), listen.ip());
     relays.instruct(&[RelayOrder { listen, to: vec![host.target] }]);
     until("the port is open", || relays.sockets().eq([listen]));
     (relays, listen)
@@ -110,6 +114,30 @@ fn a_client_that_closes_its_sending_side_gets_all_replies() {
     client.write_all(&sent).unwrap();
     client.shutdown(Shutdown::Write).unwrap();
     let mut received = Vec::new();
+    client.read_to_end(&mut received).unwrap();
+    assert!(received == sent, "{} of {} bytes", received.len(), sent.len());
+}
+
+#[test]
+fn no_byte_is_lost_when_the_agent_restarts_with_full_buffers() {
+    let host = Host::start();
+    let (mut relays, address) = relay_to(&host);
+    let mut client = connect(address);
+    let sent = Vec::from_iter((0..20_000_000_u32).map(|number| (number % 251) as u8));
+    let mut received = Vec::new();
+    for part in sent.chunks(5_000_000) {
+        client.write_all(part).unwrap();
+        let listener = net::PassingListener::bind(&relays.holder).unwrap();
+        let holder = thread::spawn(|| handover::hold(listener.into()));
+        let parked = host.agent.block_on(relays.park());
+        assert_eq!(parked.len(), 1);
+        handover::send_to(&relays.holder, &parked).unwrap();
+        drop(parked);
+        relays = relay_at(address, &host).0;
+        relays.take_over();
+        holder.join().unwrap().unwrap();
+    }
+    client.shutdown(Shutdown::Write).unwrap();
     client.read_to_end(&mut received).unwrap();
     assert!(received == sent, "{} of {} bytes", received.len(), sent.len());
 }
