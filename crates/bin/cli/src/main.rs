@@ -186,20 +186,20 @@ fn run(command: Command, at: &At) -> Result<()> {
         }
         Command::Hold => roles::hold(),
         Command::Server(args) => server::run(&args.words),
-        Command::Version { json: true } => {
-            out::say_json(&api::ProgramVersion::own());
-            Ok(())
-        }
-        Command::Version { json: false } => {
-            out::say(format_args!(
-                "pollux {} (behaves as Redis {})",
-                env!("CARGO_PKG_VERSION"),
-                base::RedisVersion::DEFAULT
-            ));
+        Command::Version { json } => {
+            say_version(json);
             Ok(())
         }
         Command::Completion { shell } => manual::completion(shell),
         Command::Manual { dir } => manual::pages(&dir),
+    }
+}
+
+fn say_version(json: bool) {
+    let (own, redis) = (env!("CARGO_PKG_VERSION"), base::RedisVersion::DEFAULT);
+    match json {
+        true => out::say_json(&api::ProgramVersion::own()),
+        false => out::say(format_args!("pollux {own} (behaves as Redis {redis})")),
     }
 }
 
