@@ -15,7 +15,7 @@ use acl::Context;
 use base::{Slot, Tick};
 use catalog::scripts::{self, UNKNOWN};
 use catalog::versions::{self, ReplyChange};
-use catalog::{CommandSpec, Flag, Property};
+use catalog::{CommandSpec, Flag, Group, Property};
 use lua::{Answer, FunctionRef, Host, LogLevel, Refused, Registration, Sandbox, Words};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::request::Span;
@@ -258,16 +258,16 @@ impl Run<'_, '_> {
         Some(refusal)
     }
 
-    /// Whether a trial publishes to a channel whose subscribers only another shard can count.
+    /// Whether a trial asks about subscribers that only another shard can count.
     fn lacks_subscribers(&self, spec: &CommandSpec, args: &Args<'_>) -> bool {
-        spec.is(Property::Publishes)
+        spec.group == Group::Pubsub
             && self.cx.command.keys.is_tentative()
-            && self
-                .cx
-                .node
-                .sharding
-                .as_ref()
-                .is_some_and(|it| it.home_elsewhere(args.key(1)).is_some())
+            && self.cx.node.sharding.as_ref().is_some_and(|sharding| {
+                match spec.is(Property::Publishes) {
+                    true => sharding.home_elsewhere(args.key(1)).is_some(),
+                    false => sharding.routes().shards.len() > 1,
+                }
+            })
     }
 
     /// Runs one command and counts it.

@@ -68,6 +68,12 @@ fn scripts_publish(instance: &Instance<'_>) {
     for key in instance.keys("script") {
         speaker.say(&format!("EVAL redis.call('PUBLISH','done',KEYS[1]) 1 {key}"));
         assert_eq!(listener.hear(), texts(&["message", "done", &key]));
+        let mut ask = |words: &str| {
+            let script = format!("redis.call('SET',KEYS[1],1) return redis.call('PUBSUB',{words})");
+            speaker.call(&["EVAL", &script, "1", &key].map(str::as_bytes)).unwrap()
+        };
+        assert_eq!(ask("'NUMSUB','done'"), Array(vec![text("done"), Integer(1)]));
+        assert_eq!(ask("'CHANNELS','done'"), texts(&["done"]));
     }
 }
 
