@@ -65,9 +65,8 @@ pub(super) fn block(
     };
     match (rounds, place) {
         (Some(rounds), _) if keys == Keys::Scattered => {
-            if let Some(prefix) = QueueUse::of_command(spec, &request.args).prefix() {
-                relay.env.hub.spread_queues().count(prefix);
-            }
+            let used = QueueUse::of_command(spec, &request.args);
+            relay.env.hub.spread_queues().count(&used);
             relay.send_in_rounds(Some(token), profile, due, rounds);
         }
         (_, Some(place)) => relay.send_dedicated(token, profile, place, due, request.bytes),

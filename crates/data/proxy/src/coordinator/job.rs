@@ -151,10 +151,8 @@ impl<'c> Runner<'c> {
             text.extend(replies.concat());
             (text, run.db)
         });
-        if let Some(prefix) =
-            run.queue.prefix().filter(|_| reply.is_ok() && run.attempt.shards() > 1)
-        {
-            self.caller.hub.spread_queues().count(prefix);
+        if reply.is_ok() && run.attempt.shards() > 1 {
+            self.caller.hub.spread_queues().count(&run.queue);
         }
         run.attempt.finish(reply).await
     }
