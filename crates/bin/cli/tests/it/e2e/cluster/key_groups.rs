@@ -260,6 +260,8 @@ fn journey_of_a_group_that_forms_by_itself_and_gives_way() {
     work_until_grouped(&instance);
     let other = (home(&instance) + 1) % 3;
     let mut direct = Client::connect(&instance.masters()[other]).unwrap();
+    // As a library does, unlike a person with `redis-cli -c`.
+    direct.say("CLUSTER SLOTS");
     let reply = direct.say(&format!("GET {}", instance.key(other, "email:x")));
     assert!(matches!(reply, Response::Error(_)), "{reply:?}");
     check_dissolved("a cluster-aware client");
