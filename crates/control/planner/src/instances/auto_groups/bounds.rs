@@ -9,17 +9,18 @@ use super::facts::{Facts, ShardFacts};
 
 /// A group is measured key by key up to this number of keys in each database. A larger group is estimated.
 pub const MEASURED_KEYS_MAX: usize = 8192;
-/// Beyond these sizes, a round that dissolves the group holds clients up for too long.
+/// With more keys, a round that dissolves the group holds clients up for too long.
 const KEYS_MAX: u64 = 1_000_000;
-const KEY_BYTES_MAX: u64 = 32 << 20;
-/// All automatic groups of a shard may take this much, and this part of `maxmemory`.
-const BYTES_MAX: u64 = 1 << 30;
-const MAXMEMORY_PART: u64 = 4;
-/// Groups must leave this part of `maxmemory` free, unless they take less than the second part.
+/// A new group has at most this many keys, and no larger key.
+const NEW_KEYS_MAX: u64 = KEYS_MAX / 2;
+const NEW_KEY_BYTES_MAX: u64 = 16 << 20;
+/// The new groups of a shard may bring this much, and this part of `maxmemory`.
+const NEW_BYTES_MAX: u64 = 512 << 20;
+const NEW_MAXMEMORY_PART: u64 = 8;
+/// With a new group, the groups of a shard can double and still leave this part of `maxmemory` free. So none is near its end.
 const FREE_PART: u64 = 10;
+/// Groups below this part of `maxmemory` need no free memory: a cache is always full.
 const NEGLIGIBLE_PART: u64 = 50;
-/// A new group must fit with this many times its size. So a group near a bound does not move back and forth.
-const NEW_GROUP_FACTOR: u64 = 2;
 /// A remnant ends below this size, which is far from the size at which masters refuse to move a key.
 const REMNANT_BYTES_MIN: u64 = 8 << 20;
 /// A master is overloaded if it works this share of the time, and twice as much as the other masters on average.
@@ -49,49 +50,67 @@ impl GroupSize {
 
 pub type GroupSizes = BTreeMap<KeyGroup, GroupSize>;
 
-/// The largest of the `suspects` that its shard cannot hold if the automatic groups are `groups`, with the reason.
-pub(super) fn misfit<'g>(
-    facts: &Facts,
-    (groups, sizes): (&KeyGroups, &GroupSizes),
-    suspects: impl Iterator<Item = &'g KeyGroup>,
-) -> Option<(&'g KeyGroup, String)> {
-    let size_of = |group: &KeyGroup| sizes.get(group).copied().unwrap_or_default();
-    let is_new = |group: &KeyGroup| !facts.found.contains(group);
-    let factor = |group: &KeyGroup| if is_new(group) { NEW_GROUP_FACTOR } else { 1 };
-    let bytes_of = |group: &KeyGroup| size_of(group).bytes.saturating_mul(factor(group));
-    let excess = |group: &KeyGroup| {
-        let ShardFacts { id, slots, usage, .. } = facts.shard_of(group)?;
-        let GroupSize { keys, largest_key_bytes, .. } = size_of(group);
-        let neighbours = || groups.iter().filter(|it| slots.contains(it.slot()));
-        let mut bytes = neighbours().map(bytes_of).fold(0, u64::saturating_add);
-        if keys > MEASURED_KEYS_MAX as u64 {
+fn size_of(sizes: &GroupSizes, group: &KeyGroup) -> GroupSize {
+    sizes.get(group).copied().unwrap_or_default()
+}
+
+/// The bytes of those `groups` that are in this shard.
+fn bytes_in<'g>(
+    shard: &ShardFacts,
+    sizes: &GroupSizes,
+    groups: impl Iterator<Item = &'g KeyGroup>,
+) -> u64 {
+    let own = groups.filter(|it| shard.slots.contains(it.slot()));
+    own.map(|it| size_of(sizes, it).bytes).fold(0, u64::saturating_add)
+}
+
+/// The largest automatic group that must end, with the reason. A group stays while the groups of its shard have room to double.
+pub(super) fn outgrown<'f>(facts: &'f Facts, sizes: &GroupSizes) -> Option<(&'f KeyGroup, String)> {
+    let why = |group: &KeyGroup| {
+        let (shard, own) = (facts.shard_of(group)?, size_of(sizes, group));
+        if group.is_remnant() {
+            // Until the remnant has formed, its size comes from a sample that may miss the large key.
+            let can_move = facts.grouping.has_formed(group) && own.bytes < REMNANT_BYTES_MIN;
+            return can_move.then(|| "its keys can move now".to_owned());
+        }
+        if own.keys > KEYS_MAX {
+            return Some(format!("the group has {} keys", own.keys));
+        }
+        let mut bytes = bytes_in(shard, sizes, facts.found.iter());
+        if own.keys > MEASURED_KEYS_MAX as u64 {
             // The sample may have missed large keys, but the memory of the shard includes them.
-            bytes = bytes.max(surplus(facts, *id));
+            bytes = bytes.max(surplus(facts, shard.id));
         }
-        let arriving = neighbours().filter(|it| is_new(it)).map(bytes_of);
-        let free =
-            facts.maxmemory.saturating_sub(arriving.fold(usage.used_bytes(), u64::saturating_add));
-        let limit = BYTES_MAX.min(facts.maxmemory / MAXMEMORY_PART);
-        if keys > KEYS_MAX / factor(group) {
-            Some(format!("the group has {keys} keys"))
-        } else if largest_key_bytes > KEY_BYTES_MAX / factor(group) {
-            Some(format!("a key has {}", size(largest_key_bytes as f64)))
-        } else if !is_new(group) && !others_have_room(facts, *id, size_of(group).bytes) {
-            None
-        } else if bytes > limit {
-            Some(format!("the groups of {id} need more than {}", size(limit as f64)))
-        } else {
-            (free < facts.maxmemory / FREE_PART && bytes > facts.maxmemory / NEGLIGIBLE_PART)
-                .then(|| format!("{id} is short of memory"))
-        }
+        let free = facts.maxmemory.saturating_sub(shard.usage.used_bytes());
+        let is_short = bytes > free.max(facts.maxmemory / NEGLIGIBLE_PART);
+        (is_short && others_have_room(facts, shard.id, own.bytes)).then(|| {
+            let [taken, free] = [bytes, free].map(|it| size(it as f64));
+            format!("the groups of {} take {taken}, and only {free} are free", shard.id)
+        })
     };
-    let why = |group: &KeyGroup| match group.is_remnant() && !is_new(group) {
-        // Until the remnant has formed, its size comes from a sample that may miss the large key.
-        true => (facts.grouping.has_formed(group) && size_of(group).bytes < REMNANT_BYTES_MIN)
-            .then(|| "its keys can move now".into()),
-        false => excess(group),
+    let ending = facts.found.iter().filter_map(|it| Some((it, why(it)?)));
+    ending.max_by_key(|(it, _)| size_of(sizes, it).bytes)
+}
+
+/// The largest of the `wanted` groups that is new, and too large to form by itself.
+pub(super) fn too_large<'g>(
+    facts: &Facts,
+    sizes: &GroupSizes,
+    wanted: &'g KeyGroups,
+) -> Option<&'g KeyGroup> {
+    let new = || wanted.iter().filter(|it| !facts.found.contains(it));
+    let fits = |group: &KeyGroup| {
+        let Some(shard) = facts.shard_of(group) else { return true };
+        let (own, bytes) = (size_of(sizes, group), bytes_in(shard, sizes, new()));
+        let all = bytes_in(shard, sizes, wanted.iter());
+        let free = facts.maxmemory.saturating_sub(shard.usage.used_bytes()).saturating_sub(bytes);
+        own.keys <= NEW_KEYS_MAX
+            && own.largest_key_bytes <= NEW_KEY_BYTES_MAX
+            && bytes <= NEW_BYTES_MAX.min(facts.maxmemory / NEW_MAXMEMORY_PART)
+            && (all <= free.saturating_sub(facts.maxmemory / FREE_PART)
+                || all <= facts.maxmemory / NEGLIGIBLE_PART / 2)
     };
-    suspects.filter_map(|it| Some((it, why(it)?))).max_by_key(|(it, _)| size_of(it).bytes)
+    new().filter(|it| !fits(it)).max_by_key(|it| size_of(sizes, it).bytes)
 }
 
 /// The data of a shard beyond what as many slots hold in the other shards, bytes.

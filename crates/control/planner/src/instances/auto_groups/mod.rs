@@ -104,11 +104,11 @@ impl Watch {
     pub fn decide(&mut self, facts: &Facts, sizes: &GroupSizes) -> Option<Command> {
         (self.measured, self.lowest_bytes) = (Some((facts.now, facts.version)), data_bytes(facts));
         let (found, wanted) = (&facts.found, self.wanted(facts));
-        if let Some((group, why)) = bounds::misfit(facts, (found, sizes), found.iter()) {
+        if let Some((group, why)) = bounds::outgrown(facts, sizes) {
             self.ban(group, facts.now.plus_ms(SIZE_BAN_MS), false);
             return dissolve(facts, |it| it == group, &why);
         }
-        if let Some((group, _)) = bounds::misfit(facts, (&wanted, sizes), wanted.without(found)) {
+        if let Some(group) = bounds::too_large(facts, sizes, &wanted) {
             self.ban(group, facts.now.plus_ms(SIZE_BAN_MS), false);
             return None;
         }

@@ -96,18 +96,20 @@ fn more_queues_than_patterns_are_all_grouped_and_use_all_shards() {
 fn an_obstacle_keeps_a_group_from_forming_or_dissolves_the_group() {
     type Change = fn(&mut Bench);
     // The change, whether a group forms, and whether an existing group stays.
-    let cases: [(Change, bool, bool); 12] = [
+    let cases: [(Change, bool, bool); 14] = [
         (|it| it.facts.may_form = false, false, true),
         (|it| it.facts.veto = Some("off"), false, false),
         (|it| it.facts.own = "bull:mail:1*".parse().unwrap(), false, false),
         (|it| it.facts.own = "rq:*".parse().unwrap(), true, true),
         (|it| it.size.bytes = 12 * MIB, true, true),
         (|it| it.size.bytes = 13 * MIB, false, true),
-        (|it| it.size.bytes = 26 * MIB, false, false),
+        (|it| (it.size.bytes, it.home().usage.data_bytes) = (49 * MIB, 49 * MIB), false, true),
+        (|it| (it.size.bytes, it.home().usage.data_bytes) = (51 * MIB, 51 * MIB), false, false),
         (|it| it.size.keys = 1_000_001, false, false),
-        (|it| it.size.largest_key_bytes = 33 * MIB, false, false),
+        (|it| it.size.largest_key_bytes = 33 * MIB, false, true),
         (|it| it.home().usage.data_bytes = 95 * MIB, true, true),
-        (|it| (it.size.bytes, it.home().usage.data_bytes) = (3 * MIB, 95 * MIB), false, false),
+        (|it| (it.size.bytes, it.home().usage.data_bytes) = (3 * MIB, 95 * MIB), false, true),
+        (|it| (it.size.bytes, it.home().usage.data_bytes) = (3 * MIB, 98 * MIB), false, false),
         (|it| it.home().load = 1.0, false, false),
     ];
     for (number, (change, forms, stays)) in cases.into_iter().enumerate() {
@@ -145,6 +147,7 @@ fn a_group_ends_without_its_large_keys() {
         bench.run(9, QUEUE, 100);
         let formed = bench.facts.grouping.clone();
         (bench.size.bytes, bench.size.largest_key_bytes) = (70 * MIB, 70 * MIB);
+        bench.home().usage.data_bytes = 70 * MIB;
         (bench.facts.veto, bench.watch.measured) = (veto, None);
         assert_eq!(bench.run(1, QUEUE, 0), "");
         for key in ["bull:mail:log", "bull:mail:done"] {
@@ -167,6 +170,19 @@ fn a_group_ends_without_its_large_keys() {
 }
 
 #[test]
+fn a_backlog_keeps_no_other_queue_of_its_shard_from_forming() {
+    let mut bench = Bench::new();
+    bench.run(9, QUEUE, 100);
+    bench.home().usage.data_bytes = 30 * MIB;
+    let (mut wanted, home) = (bench.facts.found.clone(), bench.home().slots.clone());
+    let others = (0..).filter_map(|it| KeyGroup::of([format!("bull:{it}:").as_str()]));
+    wanted.add(&others.take(99).find(|it| home.contains(it.slot())).unwrap());
+    let backlog = GroupSize { bytes: 30 * MIB, ..GroupSize::default() };
+    let sizes = [(KeyGroup::of([QUEUE]).unwrap(), backlog)].into();
+    assert_eq!(bounds::too_large(&bench.facts, &sizes, &wanted), None);
+}
+
+#[test]
 fn a_group_stays_while_its_keys_would_displace_others() {
     let mut bench = Bench::new();
     bench.run(9, QUEUE, 100);
@@ -181,7 +197,7 @@ fn a_group_stays_while_its_keys_would_displace_others() {
 fn the_memory_of_a_shard_shows_what_a_sample_has_missed() {
     let mut bench = Bench::new();
     bench.run(9, QUEUE, 100);
-    bench.home().usage.data_bytes = 30 * MIB;
+    bench.home().usage.data_bytes = 60 * MIB;
     assert_eq!(bench.run(99, QUEUE, 0), GROUP);
     bench.size.keys = 100_000;
     assert_eq!(bench.run(99, QUEUE, 0), "");
