@@ -16,6 +16,9 @@ const REPLY_DEADLINE: Duration = Duration::from_secs(30);
 /// Deep enough for what COMMAND says inside of EXEC.
 const DEPTH_MAX: usize = 32;
 
+/// A smaller request does not matter to a test of `maxmemory`.
+const LARGE_REQUEST_BYTES: usize = 1 << 20;
+
 /// Speaks RESP2 until a HELLO says otherwise; both are decoded alike.
 #[derive(Debug)]
 pub struct Client {
@@ -65,7 +68,14 @@ impl Client {
     pub fn send_command(&mut self, args: &[&[u8]]) -> io::Result<()> {
         let mut output = Vec::new();
         encode_command(&mut output, args);
-        self.send(&output)
+        if output.len() < LARGE_REQUEST_BYTES {
+            return self.send(&output);
+        }
+        // A node in the test's process counts this buffer as its own memory. So free the buffer before the command can run.
+        let last_byte = output.pop();
+        self.send(&output)?;
+        drop(output);
+        self.send(last_byte.as_slice())
     }
 
     /// Sends a command as a person types it, with one space between its words, and gives its reply.
