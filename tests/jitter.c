@@ -1,7 +1,8 @@
 // Pauses threads at random, as a busy machine does. `./test --only jitter` loads this library into each test (LD_PRELOAD).
 //
 // Linux most often takes the CPU from a thread that has just woken another thread, and a woken thread may wait for a CPU.
-// So the pauses follow the calls that wake or wait. A test that relies on the order of two threads then fails in a few runs.
+// So the pauses follow the calls that wake or wait. A test that relies on the order of two threads then fails in some runs.
+// A single run proves little: repeat a test with `--stress-count 30`.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>

@@ -16,7 +16,7 @@ const REPLY_DEADLINE: Duration = Duration::from_secs(30);
 /// Deep enough for what COMMAND says inside of EXEC.
 const DEPTH_MAX: usize = 32;
 
-/// A smaller request does not matter to a test of `maxmemory`.
+/// From this size on, the client's copy of a request can push a node in the test's process over `maxmemory`.
 const LARGE_REQUEST_BYTES: usize = 1 << 20;
 
 /// Speaks RESP2 until a HELLO says otherwise; both are decoded alike.
@@ -71,7 +71,8 @@ impl Client {
         if output.len() < LARGE_REQUEST_BYTES {
             return self.send(&output);
         }
-        // A node in the test's process counts this buffer as its own memory. So free the buffer before the command can run.
+        // A node in the test's process counts this buffer as its own memory. The command cannot run before its last
+        // byte arrives, so that byte is sent after the buffer is freed.
         let last_byte = output.pop();
         self.send(&output)?;
         drop(output);
