@@ -51,7 +51,7 @@ async fn all_facts(controller: &Controller) -> Vec<Facts> {
     facts.await.unwrap_or_default()
 }
 
-/// Gives groups to the queues of an instance whose only shard is about to be divided. A failure only delays the groups.
+/// Forms the groups for an instance's queues before a scaling from one shard. If that fails, the groups form after the scaling.
 pub(crate) async fn before_scaling(controller: &Controller, browser: &Arc<Browser>, name: &str) {
     let command = async {
         let facts = controller.with(|state, observed, now| {

@@ -47,6 +47,9 @@ pub const COMMAND_CALL: &[u8] = b"COMMAND";
 /// The word after NOTES on a link that many clients share. A slow lock must not stop such a link.
 pub const SHARED_LINK: &[u8] = b"SHARED";
 
+/// The status reply to `POLLUX MAP <version> <grouping>` from a node with another grouping.
+pub const REGROUPED: &str = "REGROUPED";
+
 /// No reply and no other push begins like a note.
 const NOTE: &[u8] = b">2\r\n$6\r\npollux\r\n";
 

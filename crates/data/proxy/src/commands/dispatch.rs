@@ -12,7 +12,7 @@ use crate::hub::Pause;
 use crate::link::positions::RequestKind;
 use crate::relay::Relay;
 use crate::request::{CROSS_SLOT, Request, resolve};
-use crate::routing::dispatch::{Dispatch, Keys, may_take_long, only_reads};
+use crate::routing::dispatch::{Dispatch, Keys, counts_all_keys, may_take_long, only_reads};
 use crate::routing::{Reach, join};
 use crate::settings::CrossSlot;
 
@@ -108,8 +108,7 @@ fn perform_other(
         Dispatch::Session => return connection::perform_session(relay, token, spec, request),
         Dispatch::NoCluster => NO_CLUSTER,
         Dispatch::Refused(text) => ErrorReply::new(text),
-        // The shards must answer between the same two rounds, or a moving key is counted twice or not at all.
-        Dispatch::All if relay.router.is_regrouping && matches!(spec.name, "keys" | "dbsize") => {
+        Dispatch::All if relay.router.is_regrouping && counts_all_keys(spec) => {
             return atomic::coordinate(relay, token, spec, request);
         }
         Dispatch::Any | Dispatch::All

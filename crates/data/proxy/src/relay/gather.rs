@@ -49,7 +49,7 @@ impl Relay {
                 let needs_all = self.router.dispatch.of(spec) == Dispatch::All
                     && options.dedicated_to.is_none();
                 let plan = match needs_all && split.needs_each_shard() {
-                    true => all_shards::plan(split, &mut parts, &self.env, &self.router),
+                    true => all_shards::plan(spec, split, &mut parts, &self.env, &self.router),
                     false if split::searches(spec, &request.args) => Plan::Search {
                         split,
                         request: request.bytes.to_vec(),
@@ -225,6 +225,10 @@ impl Relay {
             let mut more = Vec::new();
             if let Plan::AllShards(command) = &mut answer.plan {
                 command.take(mem::take(&mut replies));
+                if let Some(request) = command.to_repeat() {
+                    self.coordinate(answer.to, answer.profile, request, None, None);
+                    return self.profiles.release(answer.profile);
+                }
                 let Some(parts) = all_shards::missing_parts(command, &self.env, &self.router)
                 else {
                     return self.await_routes(answer);

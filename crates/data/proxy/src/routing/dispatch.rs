@@ -105,11 +105,17 @@ fn is_question(spec: &CommandSpec) -> bool {
     !has_effects.iter().any(|category| spec.categories.contains(*category))
 }
 
-/// Whether all parts of a split command are sent at once. Other split commands read first, and write in a second round.
+/// Whether all shards must answer the command with the same key groups. Otherwise a moving key is counted twice or not at all.
+pub(crate) fn counts_all_keys(spec: &CommandSpec) -> bool {
+    matches!(spec.name, "keys" | "dbsize")
+}
+
+/// Whether all parts of a split command are sent at once. Other split commands write in a second round, or may begin again.
 pub(crate) fn takes_one_round(spec: &CommandSpec) -> bool {
     let is_plain_write =
         matches!(spec.name, "del" | "flushall" | "flushdb" | "mset" | "msetex" | "unlink");
-    !spec.has(Flag::Write) && !spec.is(Property::Searches) || is_plain_write
+    !spec.has(Flag::Write) && !spec.is(Property::Searches) && !counts_all_keys(spec)
+        || is_plain_write
 }
 
 /// Where the keys of a command are.

@@ -132,7 +132,7 @@ impl ExecutionContext<'_> {
         self.count_added(dump.len() as i64);
         // A shard that a group has filled must take back its own part of that group.
         let grows = self.node.participant.round.is_none_or(|round| round.added_bytes > 0);
-        // For a user's group, a cache evicts.
+        // With an eviction policy, a full shard evicts other keys to make room for a group that the user has set.
         let evicts = self.node.env.config.settings().maxmemory_policy != Policy::NoEviction;
         if self.node.is_full && grows && !evicts || self.keys.is_disk_scarce() {
             return Err(Failure::Refused(NO_ROOM.to_owned()));

@@ -194,6 +194,7 @@ fn a_round_touches_only_the_keys_that_move_and_gives_a_large_key_in_parts() {
     assert!(matches!(cacher.hear(), client::Response::Push(words) if words[1] == keys));
     assert_eq!(text(&cacher.say("PING")), "PONG");
     check(&mut client, &[("SET bar 1", "OK")]);
+    check(&mut link, &[("POLLUX MAP 9 a:*", "REGROUPED")]);
     let other = send(&mut link, &step(2, 0, &["SET bar 2"], Then::Commit { writers: Vec::new() }));
     assert!(matches!(other, Response::Done { .. }), "{other:?}");
     let locked = send(&mut link, &step(3, 0, &[&format!("GET {staying}")], Then::Continue));
@@ -210,6 +211,25 @@ fn a_round_touches_only_the_keys_that_move_and_gives_a_large_key_in_parts() {
     let (length, full) = (format!("STRLEN {staying}"), "Integer(3000000)");
     check(&mut client, &[("STRLEN q:2", full), (&length, full), ("DBSIZE", "Integer(3)")]);
     check(&mut client, &[("GET bar", "2")]);
+}
+
+#[test]
+fn a_proxy_of_0_5_gets_a_large_key_in_one_dump_of_at_most_64_mib() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let (mut client, mut link) = (agent.make_master(1, here, LONG_MS), node.proxy());
+    for (number, bytes) in [(1, 3_000_000), (2, 68_000_000)] {
+        client.say(&format!("SETRANGE q:2 {} x", bytes - 1));
+        match send(&mut link, &export(number, "q:*")) {
+            Response::Done { replies, .. } if number == 1 => assert!(replies[0].len() > bytes),
+            Response::Failed(Failure::Refused(why)) if number == 2 => {
+                assert!(why.contains("more than 64 MiB"), "{why}");
+            }
+            _ => panic!("wrong response for {bytes} bytes"),
+        }
+        send(&mut link, &Request::End { id: id(number), is_committed: false });
+        check(&mut client, &[("STRLEN q:2", &format!("Integer({bytes})"))]);
+    }
 }
 
 #[test]
@@ -260,7 +280,7 @@ fn a_tentative_grouping_redirects_nobody_and_is_undone_even_after_a_restart() {
 
     send(&mut link, &export(2, "q:*"));
     send(&mut link, &Request::End { id: id(2), is_committed: true });
-    check(&mut link, &[("POLLUX GROUPING", "q:*")]);
+    check(&mut link, &[("POLLUX GROUPING", "q:*"), ("POLLUX MAP 9 q:*", "Null")]);
     check(
         &mut client,
         &[("GET q:2", "MOVED 11377"), ("DBSIZE", "Integer(0)"), ("SPUBLISH q:2 x", "Integer(0)")],

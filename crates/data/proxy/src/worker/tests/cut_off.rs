@@ -39,6 +39,24 @@ fn a_command_for_all_shards_waits_for_one_that_the_routes_lack() {
     assert!((0..3).all(|shard| bench.heard(shard) == ["DBSIZE"]), "each is asked once");
 }
 
+#[test]
+fn dbsize_runs_again_as_a_transaction_if_a_shard_has_other_key_groups() {
+    let mut bench = Bench::new(&[]);
+    for shard in 0..3 {
+        bench.answers(shard, |words| match words {
+            "DBSIZE" => Some(":0\r\n".to_owned()),
+            "INCR a" => Some(":7\r\n".to_owned()),
+            _ => count_one_key(words),
+        });
+    }
+    bench.shards[1].map = "+REGROUPED\r\n";
+    let mut client = bench.connect();
+    client.send(&["DBSIZE", "INCR a"]);
+    bench.expect(&mut client, ":3\r\n:7\r\n");
+    let heard = bench.heard(2);
+    assert!(heard[0] == "DBSIZE" && heard[1].starts_with("STEP"), "{heard:?}");
+}
+
 /// A node refuses to lock all keys if the proxy's routes have a lower version, even if the routes are equal.
 #[test]
 fn a_transaction_claims_a_newer_version_only_for_the_same_shards() {

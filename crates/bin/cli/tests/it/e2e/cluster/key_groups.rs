@@ -60,12 +60,12 @@ fn home(instance: &Instance<'_>) -> usize {
     place.split_once("node_index:").unwrap().1.trim().parse().unwrap()
 }
 
-/// The number of masters that have keys of the queue.
-fn shards_with_queue(instance: &Instance<'_>) -> usize {
+/// The number of masters that have keys which match the pattern.
+fn shards_with(instance: &Instance<'_>, pattern: &str) -> usize {
     let has_keys = |address: &&String| {
         let mut client = Client::connect(address).unwrap();
         client.say("SELECT 3");
-        !strings(&client.say("KEYS email:*")).is_empty()
+        !strings(&client.say(&format!("KEYS {pattern}"))).is_empty()
     };
     instance.masters().iter().filter(has_keys).count()
 }
@@ -84,6 +84,15 @@ fn scan_beside(instance: &Instance<'_>, command: &str, site: &Site) {
         }
     }
     assert_eq!((found.len(), found.values().max()), (JOBS, Some(&2)));
+}
+
+/// DBSIZE and KEYS must always find the same keys.
+fn count_keys(mut client: Client) -> Sequel {
+    let all = client.say("DBSIZE");
+    load::repeat(move |_| {
+        assert_eq!(client.say("DBSIZE"), all);
+        assert_eq!(strings(&client.say("KEYS email:[0-9]*00")).len(), JOBS / 100 - 1);
+    })
 }
 
 /// Increments each counter many times in a pipeline, so a command that overtakes another shows in the replies.
@@ -130,14 +139,15 @@ fn a_queue_moves_into_one_shard_and_back_while_clients_use_it() {
     reader.ask(&format!("XREADGROUP GROUP workers ada BLOCK 0 STREAMS {stream} >"));
     expect(&mut watcher, &watched, &[("WATCH @", ok()), ("MULTI", ok()), ("GET other", queued())]);
     until("the waits", || client.info_field::<u32>("clients", "blocked_clients").unwrap() == 2);
-    let counters = Vec::from_iter(instance.proxies().into_iter().map(|pid| {
+    let mut counters = Vec::from_iter(instance.proxies().into_iter().map(|pid| {
         count_in_order(instance.client_at(pid), instance.keys(&format!("email:counter{pid}")))
     }));
+    counters.push(count_keys(in_database_3(&instance)));
 
     let tried = site.run_line("instance set default keep-together=email:*,typo:* --dry-run");
     assert!(tried.contains("warning: no key matches the pattern 'typo:*'"), "{tried}");
     scan_beside(&instance, "instance set default keep-together=email:*", &site);
-    assert_eq!(shards_with_queue(&instance), 1);
+    assert_eq!(shards_with(&instance, "*email:*"), 1);
     assert!(contents(&instance) == before);
     expect(&mut client, &list, &[("RPUSH @ job", Integer(1))]);
     assert_eq!(popper.hear(), texts(&[&list, "job"]));
@@ -156,7 +166,7 @@ fn a_queue_moves_into_one_shard_and_back_while_clients_use_it() {
     expect(&mut client, &source, &[("RPUSH @ job", Integer(1))]);
     assert_eq!(popper.hear(), text("job"));
     expect(&mut client, &list, &[("LPOP @", text("job"))]);
-    assert_eq!(shards_with_queue(&instance), 3);
+    assert_eq!(shards_with(&instance, "email:*"), 3);
     assert!(contents(&instance) == before);
     counters.into_iter().for_each(|check| check());
 }
@@ -209,7 +219,7 @@ fn key_groups_survive_a_failover_scaling_a_restart_and_restores() {
     let check = |site: &Site, name: &str, after: &str| {
         let instance = Instance::ready(site, name);
         assert!(contents(&instance) == before, "after {after}");
-        assert_eq!(shards_with_queue(&instance), 1, "after {after}");
+        assert_eq!(shards_with(&instance, "*email:*"), 1, "after {after}");
     };
 
     replace_master(&instance, 1, |pid| {
@@ -255,7 +265,8 @@ fn work_until_grouped(instance: &Instance<'_>) {
         strings(&client.say("CONFIG GET keep-together-found"))[1] == "{email}:*"
     });
     instance.wait("the end of the change", |status| status["regrouping"].is_null());
-    assert_eq!(shards_with_queue(instance), 1);
+    // An automatic group leaves the key with its own hash tag alone.
+    assert_eq!(shards_with(instance, "email:*"), 1);
 }
 
 #[test]
@@ -266,7 +277,7 @@ fn journey_of_a_group_that_forms_by_itself_and_gives_way() {
     let check_dissolved = |why: &str| {
         until(why, || site.run_line("events").contains(why));
         instance.wait("the end of the change", |status| status["regrouping"].is_null());
-        assert_eq!(shards_with_queue(&instance), 3, "{why}");
+        assert_eq!(shards_with(&instance, "email:*"), 3, "{why}");
         assert!(contents(&instance) == before, "{why}");
     };
 

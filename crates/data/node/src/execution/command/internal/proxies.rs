@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base::NodeId;
 use protocol::handshake::Peer;
+use protocol::proxied::REGROUPED;
 use wire::resp::reply::ErrorReply;
 
 use super::{NOT_FOR_PROXIES, count, word};
@@ -13,9 +14,18 @@ use crate::clients::client::Counted;
 use crate::execution::command::{CmdResult, NodeContext};
 use crate::policies::sharding::Standing;
 
-/// `MAP <version>`: null unless the routes of this node are newer. Then their version, and three numbers for each shard: its id, and
-/// node and incarnation of its master, or -1 twice.
+/// `MAP <version> [<grouping>]`: [`REGROUPED`] if this node has another grouping, also in an open round. Otherwise the routes.
 pub(super) fn map(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
+    if words.get(1).is_some_and(|it| *it != cx.command.keys.grouping().to_string().as_bytes()) {
+        cx.command.reply.simple(REGROUPED);
+        return Ok(());
+    }
+    newer_routes(cx, words)
+}
+
+/// Replies null unless the routes of this node are newer. Then their version, and three numbers for each shard: its id, and
+/// node and incarnation of its master, or -1 twice.
+fn newer_routes(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
     let known: u64 = word(words, 0, "version")?;
     let routes = cx.node.sharding.as_deref().map(|sharding| sharding.routes());
     let reply = &mut cx.command.reply;
@@ -40,7 +50,7 @@ pub(super) fn probe(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Cm
     if let Some(sharding) = &mut cx.node.sharding {
         sharding.failures.note(proxy, down?, monotonic_clock());
     }
-    map(cx, words)
+    newer_routes(cx, words)
 }
 
 /// `GROUPING`: the printed grouping. An error unless this node is the master, and the grouping is final.
