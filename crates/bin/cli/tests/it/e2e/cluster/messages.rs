@@ -68,12 +68,20 @@ fn scripts_publish(instance: &Instance<'_>) {
     for key in instance.keys("script") {
         speaker.say(&format!("EVAL redis.call('PUBLISH','done',KEYS[1]) 1 {key}"));
         assert_eq!(listener.hear(), texts(&["message", "done", &key]));
+    }
+}
+
+/// Needs transactions over shards. Without them, a script sees only the subscribers of its shard.
+pub(super) fn scripts_count_the_subscribers_of_all_shards(instance: &Instance<'_>) {
+    let (mut listener, mut speaker) = two(instance);
+    assert_eq!(listener.say("SUBSCRIBE counted"), confirmed("subscribe", "counted", 1));
+    for key in instance.keys("script") {
         let mut ask = |words: &str| {
             let script = format!("redis.call('SET',KEYS[1],1) return redis.call('PUBSUB',{words})");
             speaker.call(&["EVAL", &script, "1", &key].map(str::as_bytes)).unwrap()
         };
-        assert_eq!(ask("'NUMSUB','done'"), Array(vec![text("done"), Integer(1)]));
-        assert_eq!(ask("'CHANNELS','done'"), texts(&["done"]));
+        assert_eq!(ask("'NUMSUB','counted'"), Array(vec![text("counted"), Integer(1)]));
+        assert_eq!(ask("'CHANNELS','counted'"), texts(&["counted"]));
     }
 }
 

@@ -45,7 +45,8 @@ const WITHOUT_TRANSACTIONS: &[&str] = &["--set", "cross-slot-transactions=no"];
 
 #[test]
 fn clients_use_all_shards_as_if_they_were_one_server() {
-    run_checks(&[], CHECKS);
+    let atomic: &[Check] = &[messages::scripts_count_the_subscribers_of_all_shards];
+    run_checks(&[], &[CHECKS, &[atomic]].concat());
 }
 
 #[test]
