@@ -18,6 +18,9 @@ use crate::out::{Trouble, show, table, trimmed};
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Between two lines about the progress, where no terminal is.
 const TELL_EVERY: Duration = Duration::from_secs(10);
+/// A node forgets its result at a switchover or a restart. So the order is repeated if no node compares for this long.
+/// The time doubles with each repetition, because a node may also be busy with a checkpoint.
+const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 /// How often replicas that missed the comparison are given another.
 const ROUNDS_MAX: u32 = 3;
 
@@ -49,13 +52,16 @@ struct Row {
 pub(super) async fn verify(args: &args::Verify) -> Result<()> {
     let client = connect(&args.at)?;
     let deadline = Instant::now() + Duration::from_secs(args.timeout);
-    let mut round = 1;
+    let (mut round, mut patience) = (1, FIRST_PATIENCE);
     let rows = loop {
         let ordered = client.verify(&args.name).await?;
         let mut orders = ordered.orders;
         // Config servers of an earlier version name one shard.
         orders.entry(ordered.shard).or_insert(ordered.order);
-        let shards = outcome(&client, args, &orders, deadline).await?;
+        let Some(shards) = outcome(&client, args, &orders, deadline, patience).await? else {
+            patience *= 2;
+            continue;
+        };
         let rows = shards.iter().flat_map(|(shard, order)| rows(shard, *order));
         let rows: Vec<Row> = rows.collect();
         let missed = rows.iter().any(|row| row.verdict == Verdict::Missed);
@@ -78,14 +84,16 @@ pub(super) async fn verify(args: &args::Verify) -> Result<()> {
     Ok(())
 }
 
-/// Waits until every replica that follows has answered; the shards as they then are, each with its order.
+/// Waits until each following replica has answered, and returns the shards with their orders.
+/// `None`: no node has compared for the time `patience`.
 async fn outcome(
     client: &Client,
     args: &args::Verify,
     orders: &BTreeMap<ShardId, u64>,
     deadline: Instant,
-) -> Result<Vec<(ShardStatus, u64)>> {
-    let mut told = Instant::now();
+    patience: Duration,
+) -> Result<Option<Vec<(ShardStatus, u64)>>> {
+    let (mut told, mut compared) = (Instant::now(), Instant::now());
     let mut said = None;
     loop {
         let status = client.status().await?;
@@ -105,7 +113,7 @@ async fn outcome(
         });
         let waits_for: Vec<&NodeStatus> = waits_for.collect();
         if waits_for.is_empty() {
-            return Ok(shards);
+            return Ok(Some(shards));
         }
         if Instant::now() >= deadline {
             let names: Vec<String> = waits_for.iter().map(|node| node.id.to_string()).collect();
@@ -115,6 +123,11 @@ async fn outcome(
             ));
         }
         let percent = waits_for.iter().filter_map(|node| node.scrub.percent).min();
+        if percent.is_some() {
+            compared = Instant::now();
+        } else if compared.elapsed() >= patience {
+            return Ok(None);
+        }
         let is_time = io::stderr().is_terminal() || told.elapsed() >= TELL_EVERY;
         if !args.at.json && said != percent && is_time {
             (said, told) = (percent, Instant::now());
