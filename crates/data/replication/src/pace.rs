@@ -4,10 +4,10 @@
 //! The master still sends at once. As far as TCP's window reaches, records wait in the replica's socket, and outlive the master there.
 //! A pause ends when [`GATHERED_BYTES`] have come, so a master can end a pause with padding.
 //!
-//! | within the last 10 s at the master | longest pause | acknowledgements |
+//! | at the master | longest pause | acknowledgements |
 //! |---|---|---|
-//! | `sync` or `strict`; a WAIT, a transaction over shards or a switchover has waited | none | at once |
-//! | a slot move or a channel has asked for the replicas | 5 ms | at once |
+//! | `sync` or `strict`; a WAIT, a transaction over shards or a switchover has waited within 250 ms | none | at once |
+//! | a slot move or a channel has asked for the replicas within 1 s | 5 ms | at once |
 //! | nothing has waited | 50 ms | every 40 to 100 ms |
 //!
 //! A burst beyond TCP's window waits at the master. If the master's host fails at that moment, the writes of another
@@ -23,8 +23,10 @@ use base::Tick;
 pub(crate) const SHORT_MS: u64 = 5;
 /// The pause while nothing waits, ms.
 const LONG_MS: u64 = 50;
-/// Whoever has waited for replicas will probably wait again within this time, ms.
-const AWAITED_MS: u64 = 10_000;
+/// How long replicas stay quick after a reply or background work has waited, ms. Longer times would save some padding.
+/// But then a rare transaction, such as the heartbeat of a job queue's worker, would make all other writes dear.
+const AFTER_REPLY_MS: u64 = 250;
+const AFTER_WORK_MS: u64 = 1_000;
 /// This many bytes in the socket end a pause.
 pub(crate) const GATHERED_BYTES: usize = 32 << 10;
 
@@ -37,11 +39,11 @@ pub(crate) struct Demand {
 
 impl Demand {
     pub(crate) fn note_reply(&self, now: Tick) {
-        self.reply_until.store(now.plus_ms(AWAITED_MS).0, Ordering::Relaxed);
+        self.reply_until.store(now.plus_ms(AFTER_REPLY_MS).0, Ordering::Relaxed);
     }
 
     pub(crate) fn note_work(&self, now: Tick) {
-        self.work_until.store(now.plus_ms(AWAITED_MS).0, Ordering::Relaxed);
+        self.work_until.store(now.plus_ms(AFTER_WORK_MS).0, Ordering::Relaxed);
     }
 
     /// The pause that replicas may make.
@@ -119,8 +121,8 @@ mod tests {
     fn a_master_allows_pauses_again_when_nothing_has_waited_for_a_while() {
         let demand = Demand::default();
         demand.note_reply(Tick(0));
-        demand.note_work(Tick(0).plus_ms(1));
-        let delays = [AWAITED_MS - 1, AWAITED_MS, AWAITED_MS + 1];
+        demand.note_work(Tick(0));
+        let delays = [AFTER_REPLY_MS - 1, AFTER_REPLY_MS, AFTER_WORK_MS];
         assert_eq!(delays.map(|ms| demand.delay_ms(Tick(0).plus_ms(ms))), [0, SHORT_MS, LONG_MS]);
     }
 }
