@@ -43,6 +43,8 @@ fn cases(size: Size) -> Vec<Case> {
         scaling("2 to 3 shards, few keys beside a large hash", 15_000, 500_000)
             .goal(SECONDS, TimesBest(1.5)),
         Case::procedure("a group of a million keys", &[three_shards], keep_together)
+            .goal("seconds to group", AtMost(60.0))
+            .goal("seconds to ungroup", AtMost(60.0))
             .goal("longest pause to group, ms", AtMost(50.0))
             .goal("longest pause to ungroup, ms", AtMost(50.0)),
     ]
