@@ -119,6 +119,11 @@ impl InstanceClient {
         self.browser.with(|state, observed, now| nodes_of(state, observed, &self.instance, now))?
     }
 
+    /// Ends work in the background. A replica takes even an idle link for a reader, and then wakes for each write of its master.
+    pub fn close_links(self) {
+        self.nodes().into_iter().flatten().for_each(|node| self.browser.pool.close_idle(node));
+    }
+
     /// Sends the batch to the selected node, and retries until a node executes it. If the first reply is a redirection,
     /// the whole batch is sent again.
     pub(crate) async fn send(

@@ -94,6 +94,10 @@ impl Pool {
         }
     }
 
+    pub(crate) fn close_idle(&self, node: NodeId) {
+        self.idle().links.remove(&node);
+    }
+
     /// Closes the links that have been idle for too long. Returns whether any link is left.
     fn close_old(&self) -> bool {
         let mut idle = self.idle();

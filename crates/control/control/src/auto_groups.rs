@@ -78,7 +78,9 @@ async fn next_command(watch: &mut Watch, facts: &Facts, browser: &Arc<Browser>) 
 async fn measure(browser: &Arc<Browser>, facts: &Facts, groups: &[KeyGroup]) -> Option<GroupSizes> {
     let measure = async {
         let client = InstanceClient::begin(browser, &facts.name, RequestKind::Read).await?;
-        browser::measure_groups(&client, &facts.grouping, groups).await
+        let sizes = browser::measure_groups(&client, &facts.grouping, groups).await;
+        client.close_links();
+        sizes
     };
     let sizes = timeout(MEASURE_TIMEOUT, measure).await;
     debug!(instance = facts.name, ?sizes, "sizes of key groups");

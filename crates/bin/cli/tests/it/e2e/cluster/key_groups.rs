@@ -267,6 +267,11 @@ fn work_until_grouped(instance: &Instance<'_>) {
     instance.wait("the end of the change", |status| status["regrouping"].is_null());
     // An automatic group leaves the key with its own hash tag alone.
     assert_eq!(shards_with(instance, "email:*"), 1);
+    for mut master in instance.masters().iter().map(|it| Client::connect(it).unwrap()) {
+        until("the end of the measurement", || {
+            !string(&master.say("CLIENT LIST")).contains("pollux-console")
+        });
+    }
 }
 
 #[test]
