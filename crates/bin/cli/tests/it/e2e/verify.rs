@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use rustix::process::Signal;
 use serde_json::Value;
 use testkit::client::Client;
-use testkit::site::{Site, master, replica};
+use testkit::site::{Site, master, replica, signal};
 use testkit::wait::eventually;
 use wire::resp::response::Response;
 
@@ -84,4 +85,22 @@ fn a_flipped_bit_in_a_replicas_memory_is_found() {
     site.run(&["instance", "verify", "spoiled"]);
     let again = format!("{node} holds what its master holds again");
     eventually(&again, || told(&["events"]).contains(&again).then_some(()));
+}
+
+#[test]
+fn journey_of_a_comparison_whose_result_a_switchover_takes_away() {
+    let site = Site::running(POLLUX, &["--set", "enable-debug-command=yes"]);
+    site.wait_ready();
+    assert_eq!(site.client().say("DEBUG POPULATE 500000"), Response::Simple("OK".into()));
+    let verify = site.begin(&["instance", "verify", "default", "--timeout", "40"]);
+    let has_answered = |node: &Value| node["scrub"]["order"] == 1;
+    site.wait_shard("the comparison", |shard| {
+        master(shard)["scrub"]["percent"].is_u64() || has_answered(master(shard))
+    });
+    signal(verify.id(), Signal::STOP);
+    site.wait_shard("the result", |it| has_answered(master(it)) && has_answered(replica(it)));
+    site.run_line("instance failover default");
+    signal(verify.id(), Signal::CONT);
+    let output = verify.wait_with_output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
