@@ -19,6 +19,8 @@ from drive import DATABASE, JOB_SECONDS, POLL_SECONDS, Application
 PROGRAM, FOLDER, *NAMES = sys.argv[1:]
 RATIO_MAX = 2
 IDLE_SECONDS, MEASURE_SECONDS, SETTLE_SECONDS = 4, 10, 60
+# Above this share of a core, a checkpoint or a backup is still running.
+IDLE_SHARE_MAX = 0.05
 JOBS_IN_BATCH = 100
 
 
@@ -29,6 +31,16 @@ def pollux(*words: str) -> str:
 def cpu_seconds(pids: list[int]) -> float:
     fields = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split() for pid in pids]
     return sum(int(one[11]) + int(one[12]) for one in fields) / os.sysconf("SC_CLK_TCK")
+
+
+def await_idle_share(pids: list[int]) -> float:
+    """Waits until the work in the background has ended. Returns the share of a core that the idle processes use."""
+    for _ in range(SETTLE_SECONDS // IDLE_SECONDS):
+        before = cpu_seconds(pids)
+        time.sleep(IDLE_SECONDS)
+        if (share := (cpu_seconds(pids) - before) / IDLE_SECONDS) <= IDLE_SHARE_MAX:
+            return share
+    raise SystemExit(f"without jobs, the processes still use {share:.0%} of a core")
 
 
 def keys_in(shard: int) -> int:
@@ -62,9 +74,7 @@ def job_micros(settle_seconds: int) -> list[float]:
         work(applications, settle_seconds)
         while json.loads(pollux("status", "--json"))["instances"][0].get("regrouping"):
             work(applications, 1)
-        before = cpu_seconds(pids)
-        time.sleep(IDLE_SECONDS)
-        idle_share = (cpu_seconds(pids) - before) / IDLE_SECONDS
+        idle_share = await_idle_share(pids)
         for application in applications:
             before, began, first = cpu_seconds(pids), time.monotonic(), application.number
             work([application], MEASURE_SECONDS)
