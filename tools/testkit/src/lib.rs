@@ -12,6 +12,7 @@ pub mod differential;
 pub mod disk;
 pub mod fault_relay;
 pub mod faults;
+pub mod feed;
 pub mod followers;
 pub mod handicap;
 pub mod history;

@@ -6,6 +6,7 @@
 //! | [`until`] | at once, then every ms, so that it sees what soon passes | panics |
 //! | [`within`], [`try_within`] | as their callers say | return an error |
 
+use std::fmt::Display;
 use std::io;
 use std::net::TcpStream;
 use std::process::Child;
@@ -38,6 +39,16 @@ pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let seen = within(DEADLINE, Duration::ZERO, what, || is_so().then_some(()));
     if let Err(error) = seen {
         panic!("{error}");
+    }
+}
+
+/// As [`eventually`], and the panic has the last error.
+#[track_caller]
+pub fn until_ok<E: Display>(what: &str, mut check: impl FnMut() -> Result<(), E>) {
+    let mut last = None;
+    let passed = within(DEADLINE, PAUSE, what, || check().map_err(|error| last = Some(error)).ok());
+    if let (Err(timeout), Some(error)) = (passed, last) {
+        panic!("{timeout}: {error}");
     }
 }
 

@@ -20,7 +20,7 @@ use std::thread::JoinHandle;
 
 use base::buffer;
 use base::{Epoch, OpId, Position, UnixMs};
-use wire::record::{self, Flags, Head, Origin, Record, RecordError};
+use wire::record::{self, Flags, Head, Label, Purpose, Record, RecordError};
 
 use crate::buffer::Buffer;
 use crate::directory::{Directory, LockFile, OpenError};
@@ -164,11 +164,12 @@ impl Appender {
         flags: Flags,
         db: u16,
         time: UnixMs,
+        label: Label,
         payload: impl FnOnce(&mut Vec<u8>),
     ) -> OpId {
         let opid = self.next;
         let flags = if self.group_depth > 0 { flags.with(Flags::MORE) } else { flags };
-        let head = Head { opid, epoch: self.epoch, time, origin: Origin::default(), flags, db };
+        let head = Head { opid, epoch: self.epoch, time, label, flags, db };
         if self.open.is_empty() {
             self.open_first = opid;
             self.unsealed_first = opid;
@@ -209,6 +210,12 @@ impl Appender {
         self.open.truncate(length);
         (self.newest_at, self.last_epoch, self.next) = (newest_at, epoch, self.group_first);
         self.times = times;
+    }
+
+    /// Gives another purpose to the records of the running group that came after [`Appender::open_bytes`] was `from`.
+    pub fn set_purpose(&mut self, from: usize, purpose: Purpose) {
+        assert!(self.group_depth > 0 && from >= self.before_group.0, "the group has the records");
+        record::set_purpose(&mut self.open[from..], purpose);
     }
 
     /// Makes what was appended safe from the death of this process, at once, by the log buffer. It may not have room,

@@ -7,6 +7,7 @@ use std::path::Path;
 use base::number::parse_i64;
 use base::{Epoch, Position, SlotSet, UnixMs};
 use wire::rdb::load::{Event, Misfit, Reader};
+use wire::record::{NewestStamps, Stamp};
 
 use super::{LoadError, aux};
 
@@ -32,6 +33,8 @@ pub struct Facts {
     pub stamps: Option<Vec<u8>>,
     /// The records of unfinished transactions over several shards.
     pub transactions: Vec<Vec<u8>>,
+    /// `None`: the file is older than 0.6.0, or no node has made the file.
+    pub log_stamps: Option<NewestStamps>,
 }
 
 impl Facts {
@@ -76,6 +79,8 @@ impl Facts {
             self.stamps.get_or_insert_default().extend_from_slice(value);
         } else if name == aux::TRANSACTION.as_bytes() {
             self.transactions.push(value.to_vec());
+        } else if name == aux::LOG_STAMPS.as_bytes() {
+            self.log_stamps = parse_stamps(value);
         } else if name == aux::SLOTS.as_bytes() {
             self.slots = std::str::from_utf8(value).ok().and_then(|text| text.parse().ok());
         }
@@ -91,4 +96,12 @@ impl Facts {
         let made_ms = self.created?.saturating_mul(1000);
         Some(UnixMs(made_ms.saturating_add_signed(self.lead_ms.unwrap_or(0))))
     }
+}
+
+fn parse_stamps(text: &[u8]) -> Option<NewestStamps> {
+    let (of_any, of_change) = std::str::from_utf8(text).ok()?.split_once(' ')?;
+    Some(NewestStamps {
+        of_any: Stamp(of_any.parse().ok()?),
+        of_change: Stamp(of_change.parse().ok()?),
+    })
 }

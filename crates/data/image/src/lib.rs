@@ -62,6 +62,8 @@ mod aux {
     pub(super) const STAMPS: &str = "pollux-stamps";
     /// One record of an unfinished transaction over several shards. Only a node reads these records.
     pub(super) const TRANSACTION: &str = "pollux-transaction";
+    /// The newest stamps of the log at this position, as two numbers. Only a node reads them.
+    pub(super) const LOG_STAMPS: &str = "pollux-log-stamps";
     /// One of Redis.
     pub(super) const STREAM_DB: &str = "repl-stream-db";
 }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::{Position, SlotSet, UnixMs};
 use store::{Entry, Part, Progress, SnapshotRunning, SnapshotSink, Store, StrandId};
+use wire::record::NewestStamps;
 
 use super::encoder::Encoder;
 use super::piece::Piece;
@@ -108,6 +109,12 @@ impl Snapshot {
     /// Adds a record of an unfinished transaction. Call this before the first step.
     pub fn add_transaction(&mut self, record: &[u8]) {
         lock(&self.encoder).add_field(aux::TRANSACTION, record);
+    }
+
+    /// Adds the newest stamps of the log. Call this before the first step.
+    pub fn add_log_stamps(&mut self, NewestStamps { of_any, of_change }: NewestStamps) {
+        let text = format!("{} {}", of_any.0, of_change.0);
+        lock(&self.encoder).add_field(aux::LOG_STAMPS, text.as_bytes());
     }
 
     /// Adds the stamps of a global instance. Each of the first steps writes one part.

@@ -37,7 +37,8 @@ pub(crate) const READ_BYTES: usize = 256 << 10;
 const INPUT_KEPT_MAX: usize = 4 << 20;
 
 /// The answers of the handshake: a map, and a line that may carry an epoch history.
-const ANSWER_LIMITS: ResponseLimits = ResponseLimits { bytes_max: 4 << 20, depth_max: 4 };
+pub(crate) const ANSWER_LIMITS: ResponseLimits =
+    ResponseLimits { bytes_max: 4 << 20, depth_max: 4 };
 
 /// State of a connection.
 #[derive(Debug)]
@@ -563,7 +564,14 @@ pub(crate) fn forget(input: &mut Vec<u8>, taken: usize) {
 
 /// The answer to a command of the handshake, when it is complete.
 pub(crate) fn take_answer(input: &mut Vec<u8>) -> Result<Option<Response>, LinkError> {
-    let Some((response, length)) = decode(input, &ANSWER_LIMITS)? else { return Ok(None) };
+    take_answer_within(input, &ANSWER_LIMITS)
+}
+
+pub(crate) fn take_answer_within(
+    input: &mut Vec<u8>,
+    limits: &ResponseLimits,
+) -> Result<Option<Response>, LinkError> {
+    let Some((response, length)) = decode(input, limits)? else { return Ok(None) };
     input.drain(..length);
     match response {
         Response::Error(text) => Err(LinkError::Refused(text)),

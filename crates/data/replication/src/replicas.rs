@@ -472,7 +472,7 @@ impl Replicas {
 mod tests {
     use base::{ClusterId, Incarnation, Position, ShardId, UnixMs};
     use binlog::{Appender, Directory, Options, Owner, Retention, SyncPolicy};
-    use wire::record::Flags;
+    use wire::record::{Flags, Label};
 
     use super::*;
     use crate::clocks::STILL;
@@ -500,7 +500,9 @@ mod tests {
 
     fn write(log: &mut Appender, count: u64) {
         for _ in 0..count {
-            log.append(Flags::NONE, 0, UnixMs(1), |payload| payload.extend_from_slice(&[0; 100]));
+            log.append(Flags::NONE, 0, UnixMs(1), Label::default(), |payload| {
+                payload.extend_from_slice(&[0; 100])
+            });
             log.commit();
         }
     }

@@ -18,7 +18,7 @@
 //! |---|---|
 //! | records | the keys of the snapshot, large values in parts; then the log of these slots. After `COMPARE` also a `DigestBegin` and a `DigestEnd`, which are in no log |
 //! | heartbeat | everything up to this op was sent. The first heartbeat ends the snapshot |
-//! | waiting | the slots are fenced since op `place`, with `total` keys; 0: no fence. It comes before any record that reaches that op |
+//! | waiting | the slots are fenced since op `place`, with `total` keys; 0: no fence. `done` is the stamp of that op. It comes before any record that reaches that op |
 //!
 //! Times come from the giving shard, and the taking shard shifts them so that each key keeps its TTL.
 //! `time` is the giving shard's time, and `lead`
@@ -32,6 +32,7 @@
 //! - The queue is bounded: a slow executor slows the socket, and no memory grows.
 //! - A link lives as long as its connection. The executor decides whether there is to be another one, and from where.
 
+mod line;
 mod owners;
 mod question;
 
@@ -44,18 +45,22 @@ use std::time::{Duration, Instant};
 
 use base::{Epoch, NodeId, Position, ShardId, SlotSet, UnixMs};
 use crossbeam_channel::{Receiver, SendTimeoutError, Sender, bounded};
+pub use line::Lines;
 use net::{ReadHalf, Wake, WriteHalf};
 pub use owners::OwnerCheck;
 use protocol::Verb;
 use protocol::handshake::word;
 pub use question::Question;
 use wire::frame::Frame;
+use wire::record::Stamp;
 use wire::resp::reply::ErrorReply;
-use wire::resp::response::Response;
+use wire::resp::response::{Response, ResponseLimits};
 
 use crate::handshake::Identity;
 use crate::link::{DIAL_TIMEOUT, LinkError, SILENCE_MAX, lock, secure};
-use crate::protocol::{READ_BYTES, check_greeting, fill, forget, take_answer, write_command};
+use crate::protocol::{
+    ANSWER_LIMITS, READ_BYTES, check_greeting, fill, forget, take_answer_within, write_command,
+};
 
 /// Events that may wait for the executor; each holds a frame's worth of records.
 const EVENTS_COUNT_MAX: usize = 16;
@@ -166,6 +171,8 @@ pub enum SlotsEvent {
         op: u64,
         /// Keys of the slots at that op. 0: none, or not told.
         keys: u64,
+        /// The stamp of that op. 0: the giving master is older than 0.6.0.
+        stamp: Stamp,
     },
     /// The link is over.
     Down { why: String },
@@ -255,11 +262,19 @@ impl Connection {
     }
 
     fn ask(&mut self, words: &[Vec<u8>]) -> Result<Response, LinkError> {
+        self.ask_within(words, &ANSWER_LIMITS)
+    }
+
+    fn ask_within(
+        &mut self,
+        words: &[Vec<u8>],
+        limits: &ResponseLimits,
+    ) -> Result<Response, LinkError> {
         let mut command = Vec::new();
         write_command(&mut command, words);
         self.output.write_all(&command)?;
         loop {
-            if let Some(answer) = take_answer(&mut self.input)? {
+            if let Some(answer) = take_answer_within(&mut self.input, limits)? {
                 return Ok(answer);
             }
             fill(&mut self.input, &mut self.source)?;
@@ -315,8 +330,8 @@ impl Worker {
                 }
                 // A sign of life while there is nothing to send.
                 Frame::Waiting { place: 0, .. } if *is_image => {}
-                Frame::Waiting { place, total, .. } => {
-                    self.send(SlotsEvent::Fenced { op: place, keys: total })?
+                Frame::Waiting { place, total, done, .. } => {
+                    self.send(SlotsEvent::Fenced { op: place, keys: total, stamp: Stamp(done) })?
                 }
                 Frame::Close { reason } => return Err(LinkError::Farewell(reason.to_owned())),
                 _ => return Err(LinkError::Unexpected("POLLUX SLOTS")),

@@ -52,7 +52,7 @@ impl Store {
 mod tests {
     use base::{Epoch, UnixMs};
     use wire::effect::Expiry;
-    use wire::record::{self, Flags, Origin};
+    use wire::record::{self, Flags, Label};
 
     use super::*;
     use crate::{Graveyard, Rng};
@@ -61,8 +61,8 @@ mod tests {
         let mut records = Vec::new();
         for ((db, effect), opid) in effects.iter().zip(7..) {
             let (opid, epoch, time) = (OpId::new(opid).unwrap(), Epoch(1), UnixMs(1));
-            let (origin, flags) = (Origin::default(), Flags::NONE);
-            let head = Head { opid, epoch, time, origin, flags, db: *db };
+            let (label, flags) = (Label::default(), Flags::NONE);
+            let head = Head { opid, epoch, time, label, flags, db: *db };
             let start = record::open(&mut records, &head);
             effect.encode(&mut records);
             record::close(&mut records, start);

@@ -38,6 +38,8 @@ pub struct Written {
     pub undo: Vec<u8>,
     /// Empty unless the instance is global.
     pub redo: Vec<u8>,
+    /// The step has logged effects. They need no undo data if an earlier step restores their keys.
+    pub has_effects: bool,
 }
 
 #[derive(Debug)]
@@ -84,7 +86,7 @@ pub fn finish(
     shard: &mut impl Shard,
     step: Step,
     replies: Result<Vec<Vec<u8>>, Failure>,
-    Written { undo, redo }: Written,
+    Written { undo, redo, has_effects }: Written,
     now: Tick,
 ) -> (Response, bool) {
     let Step { header, work, then, .. } = step;
@@ -92,7 +94,7 @@ pub fn finish(
         shard.table().conflict(&work.locks, Some(header.id)).is_none(),
         "locks are exclusive"
     );
-    if !undo.is_empty() || !redo.is_empty() {
+    if has_effects || !undo.is_empty() || !redo.is_empty() {
         write(shard, Record::Wrote { header, locks: work.locks, undo }, now);
     }
     if !redo.is_empty() {

@@ -154,6 +154,8 @@ capabilities! {
     Logs = "logs", [Agent];
     /// Patterns of key groups with braces, in parameters and in the log.
     TagPatterns = "tag-patterns", [Agent, Node, Proxy];
+    /// The parameter `feeds`, labels in the log, and masters that pass their stamps on with the keys that they give away.
+    Feeds = "feeds", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

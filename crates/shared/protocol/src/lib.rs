@@ -7,6 +7,7 @@
 //! | [`handshake`] | `POLLUX HELLO`, which opens every internal connection |
 //! | [`message`] | the JSON in the arguments and replies of the verbs |
 //! | [`global`] | orders, reports and calls of global instances |
+//! | [`feeds`] | the parameter and the reports of change feeds |
 //! | [`cuts`] | how long and how often masters hold their writes for a cut |
 //! | [`proxied`] | the notes that a node pushes to a proxy, and pops that only peek |
 //! | [`client`] | a RESP client without a socket |
@@ -18,6 +19,7 @@ mod capability;
 pub mod client;
 pub mod command_metrics;
 pub mod cuts;
+pub mod feeds;
 pub mod global;
 pub mod handshake;
 pub mod memory;

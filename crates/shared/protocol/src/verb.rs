@@ -38,6 +38,7 @@ verbs! {
     // Between nodes.
     Publish = "PUBLISH", Listens = "LISTENS", Sync = "SYNC", Slots = "SLOTS", Serves = "SERVES",
     Owns = "OWNS", Ready = "READY", Hold = "HOLD", Release = "RELEASE", Definitions = "DEFINITIONS",
+    Changes = "CHANGES",
     // From an agent to a node or a proxy. Only a proxy takes DRAIN.
     State = "STATE", Metrics = "METRICS", Settings = "SETTINGS", Routes = "ROUTES", Access = "ACCESS",
     Drain = "DRAIN", Shutdown = "SHUTDOWN",

@@ -135,6 +135,8 @@ pub enum Effect<'a> {
     Transaction {
         bytes: &'a [u8],
     },
+    /// Changes no data, and carries only the [stamp](crate::record::Stamp) of its record. Only an instance with feeds writes ticks.
+    Tick,
     /// Replaces the [`base::Grouping`], which is given in its printed form. No stored key may get another slot.
     SetGrouping {
         text: &'a [u8],
@@ -421,6 +423,7 @@ impl<'a> Effect<'a> {
                 out.push(tag::CUT);
                 put_u64(out, *number);
             }
+            Effect::Tick => out.push(tag::TICK),
             Effect::Note { bytes } => tagged(out, tag::NOTE, bytes),
             Effect::SetGrouping { text } => tagged(out, tag::SET_GROUPING, text),
             Effect::Transaction { bytes } => tagged(out, tag::TRANSACTION, bytes),
@@ -590,6 +593,7 @@ fn decode_body<'a>(tag: u8, input: &mut &'a [u8]) -> Result<Effect<'a>, EffectEr
         tag::DIGEST_END => Effect::DigestEnd { at: input.number()?, digests: input.bytes()? },
         tag::OWNS => Effect::Owns { version: input.number()?, slots: input.bytes()? },
         tag::CUT => Effect::Cut { number: input.number()? },
+        tag::TICK => Effect::Tick,
         tag::NOTE => Effect::Note { bytes: input.bytes()? },
         tag::SET_GROUPING => Effect::SetGrouping { text: input.bytes()? },
         tag::TRANSACTION => Effect::Transaction { bytes: input.bytes()? },

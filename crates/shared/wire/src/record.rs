@@ -1,10 +1,10 @@
 //! A record of the binlog: one effect with its place in history.
 //!
 //! ```text
-//!   0      4       8      16      24        32            36            44      45   47
-//!   ┌ len  ┬ crc   ┬ opid ┬ epoch ┬ time_ms ┬ origin_site ┬ origin_opid ┬ flags ┬ db ┬ payload ┐
-//!   │ u32  │ u32   │ u64  │ u64   │ u64     │ u32         │ u64         │ u8    │ u16│ ...     │
-//!   └──────┴───────┴──────┴───────┴─────────┴─────────────┴─────────────┴───────┴────┴─────────┘
+//!   0      4       8      16      24        32        36      44      45   47
+//!   ┌ len  ┬ crc   ┬ opid ┬ epoch ┬ time_ms ┬ purpose ┬ stamp ┬ flags ┬ db ┬ payload ┐
+//!   │ u32  │ u32   │ u64  │ u64   │ u64     │ u32     │ u64   │ u8    │ u16│ ...     │
+//!   └──────┴───────┴──────┴───────┴─────────┴─────────┴───────┴───────┴────┴─────────┘
 //! ```
 //!
 //! Little-endian. `len` counts the whole record; `crc` is the CRC-32C of everything behind it.
@@ -14,7 +14,7 @@
 //!   that made them, and those never change again: replicas store the very bytes of the master.
 //! - The bytes `00 00 00 00` and `ff ff ff f0..=ff` never start a record: a log may use them as marks.
 
-use base::{Epoch, OpId, UnixMs};
+use base::{Epoch, OpId, ShardId, UnixMs};
 
 /// Bytes in front of the payload.
 pub const HEADER_BYTES: usize = 47;
@@ -25,6 +25,7 @@ pub const RECORD_BYTES_MAX: usize = 2 << 30;
 
 /// Offset of the first byte that the CRC covers.
 const COVERED_FROM: usize = 8;
+const PURPOSE_AT: usize = 32;
 const FLAGS_AT: usize = 44;
 
 /// What is special about a record.
@@ -56,12 +57,82 @@ impl Flags {
     }
 }
 
-/// Where an op was first written. All zero for ops of this site's own clients.
+/// Why a record was written. Only change feeds ask: every record is applied in the same way.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Origin {
-    pub site: u32,
-    /// OpID in the history of that site.
-    pub opid: u64,
+pub struct Purpose(u32);
+
+impl Purpose {
+    /// A feed cannot say what the record means. Versions before 0.6.0 wrote only such records.
+    pub const UNKNOWN: Purpose = Purpose(0);
+    /// A final change of the data.
+    pub const WRITE: Purpose = Purpose(1);
+    /// A write of a transaction over shards, whose outcome is in a later record.
+    pub const TENTATIVE: Purpose = Purpose(2);
+    /// Takes a tentative write back.
+    pub const UNDO: Purpose = Purpose(3);
+    /// Clients see no change: a mark, or a key on its way to another shard.
+    pub const INTERNAL: Purpose = Purpose(4);
+    const HANDOVER: u8 = 5;
+
+    /// The shard is about to get slots from `giver`, whose log has the earlier changes of those slots.
+    /// The record keeps the lower 24 bits of the giver's number.
+    pub fn handover(giver: ShardId) -> Purpose {
+        Purpose(giver.0 << 8 | u32::from(Purpose::HANDOVER))
+    }
+
+    pub fn is_handover(self) -> bool {
+        self.0.to_le_bytes()[0] == Purpose::HANDOVER
+    }
+}
+
+/// Orders records across shards: 44 bits of Unix milliseconds, and a counter of 20 bits (a hybrid logical clock).
+///
+/// The stamps of a log rise. So do the stamps of one key, also when the key moves to another shard.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Stamp(pub u64);
+
+impl Stamp {
+    pub const COUNTER_BITS: u32 = 20;
+
+    /// Later than the records before `time`, and earlier than the records from `time` on.
+    #[inline]
+    pub fn before(time: UnixMs) -> Stamp {
+        // The highest times are left out, so that no counter overflows.
+        Stamp(
+            time.0.min((u64::MAX >> Stamp::COUNTER_BITS) - u64::from(u32::MAX))
+                << Stamp::COUNTER_BITS,
+        )
+    }
+
+    pub fn time(self) -> UnixMs {
+        UnixMs(self.0 >> Stamp::COUNTER_BITS)
+    }
+}
+
+/// The newest stamps of a log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct NewestStamps {
+    pub of_any: Stamp,
+    /// Of a record that is not [`Purpose::INTERNAL`]. A feed that has come this far lacks nothing.
+    pub of_change: Stamp,
+}
+
+impl NewestStamps {
+    /// Takes note of the next record.
+    #[inline]
+    pub fn note(&mut self, label: Label) {
+        self.of_any = label.stamp;
+        if label.purpose != Purpose::INTERNAL {
+            self.of_change = label.stamp;
+        }
+    }
+}
+
+/// What change feeds need to know about a record. Versions before 0.6.0 write zeros, and read past the label.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Label {
+    pub purpose: Purpose,
+    pub stamp: Stamp,
 }
 
 /// Everything about a record but its payload.
@@ -72,9 +143,20 @@ pub struct Head {
     pub epoch: Epoch,
     /// The master's wall clock when it executed the command.
     pub time: UnixMs,
-    pub origin: Origin,
+    pub label: Label,
     pub flags: Flags,
     pub db: u16,
+}
+
+impl Head {
+    /// The label, with a stamp made from the time if an older version wrote the record.
+    #[inline]
+    pub fn dated_label(&self) -> Label {
+        match self.label.stamp {
+            Stamp(0) => Label { stamp: Stamp::before(self.time), ..self.label },
+            _ => self.label,
+        }
+    }
 }
 
 /// A sealed record, borrowed from the bytes it was found in.
@@ -158,7 +240,10 @@ pub fn head(header: &[u8]) -> Result<Head, RecordError> {
         opid,
         epoch: Epoch(u64_at(header, 16)),
         time: UnixMs(u64_at(header, 24)),
-        origin: Origin { site: u32_at(header, 32), opid: u64_at(header, 36) },
+        label: Label {
+            purpose: Purpose(u32_at(header, PURPOSE_AT)),
+            stamp: Stamp(u64_at(header, 36)),
+        },
         flags: Flags(flags),
         db,
     })
@@ -172,8 +257,8 @@ pub fn open(out: &mut Vec<u8>, head: &Head) -> usize {
     header[8..16].copy_from_slice(&head.opid.get().to_le_bytes());
     header[16..24].copy_from_slice(&head.epoch.0.to_le_bytes());
     header[24..32].copy_from_slice(&head.time.0.to_le_bytes());
-    header[32..36].copy_from_slice(&head.origin.site.to_le_bytes());
-    header[36..44].copy_from_slice(&head.origin.opid.to_le_bytes());
+    header[PURPOSE_AT..36].copy_from_slice(&head.label.purpose.0.to_le_bytes());
+    header[36..44].copy_from_slice(&head.label.stamp.0.to_le_bytes());
     header[FLAGS_AT] = head.flags.0;
     header[45..47].copy_from_slice(&head.db.to_le_bytes());
     out.extend_from_slice(&header);
@@ -195,6 +280,14 @@ pub fn close(out: &mut [u8], start: usize) {
 #[inline]
 pub fn end_group(out: &mut [u8], start: usize) {
     out[start + FLAGS_AT] &= !Flags::MORE.0;
+}
+
+/// Gives another purpose to the closed records in `out`, which are not sealed yet.
+pub fn set_purpose(mut out: &mut [u8], purpose: Purpose) {
+    while let Ok(length) = length(out) {
+        let record = out.split_off_mut(..length).expect("only closed records are in here");
+        record[PURPOSE_AT..PURPOSE_AT + 4].copy_from_slice(&purpose.0.to_le_bytes());
+    }
 }
 
 /// Seals every closed record in `out`: computes its checksum.
@@ -226,7 +319,7 @@ mod tests {
             opid: OpId::new(0x0102_0304_0506_0708).unwrap(),
             epoch: Epoch(9),
             time: UnixMs(1_700_000_000_123),
-            origin: Origin { site: 7, opid: 99 },
+            label: Label { purpose: Purpose::handover(ShardId(7)), stamp: Stamp(99) },
             flags,
             db: 255,
         }
@@ -255,6 +348,7 @@ mod tests {
         let bytes = sealed(Flags::EVICTED, b"\xaa");
         assert_eq!(bytes[..4], [48, 0, 0, 0]);
         assert_eq!(bytes[8..16], [8, 7, 6, 5, 4, 3, 2, 1]);
+        assert_eq!(bytes[32..44], [5, 7, 0, 0, 99, 0, 0, 0, 0, 0, 0, 0]);
         assert_eq!(bytes[44..], [4, 255, 0, 0xaa]);
     }
 

@@ -224,7 +224,7 @@ mod tests {
     use merge::{ALL_SLOTS, Batch, Host, KeyFilter, Member, Membership, Shard};
     use protocol::global::SlotRange;
     use store::{Graveyard, Rng, Store};
-    use wire::record::{Flags, Head, Origin};
+    use wire::record::{Flags, Head, Label};
 
     use super::*;
 
@@ -267,9 +267,9 @@ mod tests {
         let shards = [(ShardId(0), vec![position])].into();
         let mut router = Router::new(OWN, shards, is_cut, newest).unwrap();
         for (opid, payload) in (1..).zip(&log.1) {
-            let (opid, origin) = (OpId::new(opid).unwrap(), Origin::default());
+            let (opid, label) = (OpId::new(opid).unwrap(), Label::default());
             let (epoch, time, flags) = (Epoch(1), UnixMs(0), Flags::NONE);
-            let head = Head { opid, epoch, time, origin, flags, db: 0 };
+            let head = Head { opid, epoch, time, label, flags, db: 0 };
             router.push(&Record { head, payload }).unwrap();
         }
         router.routed

@@ -259,7 +259,7 @@ pub(crate) fn records(checked: &[u8]) -> impl Iterator<Item = (Record<'_>, &[u8]
 #[cfg(test)]
 mod tests {
     use base::{Epoch, OpId, UnixMs};
-    use wire::record::{Head, Origin};
+    use wire::record::{Head, Label};
 
     use super::*;
 
@@ -269,7 +269,7 @@ mod tests {
         for number in first..=last {
             let flags = if number % 3 == 0 { Flags::NONE } else { Flags::MORE };
             let (opid, epoch, time) = (OpId::new(number).unwrap(), Epoch(epoch), UnixMs(number));
-            let head = Head { opid, epoch, time, origin: Origin::default(), flags, db: 0 };
+            let head = Head { opid, epoch, time, label: Label::default(), flags, db: 0 };
             let start = record::open(&mut bytes, &head);
             bytes.extend(std::iter::repeat_n((number % 7) as u8, 53));
             record::close(&mut bytes, start);

@@ -137,7 +137,7 @@ mod tests {
     use store::digest::SlotDigests;
     use testkit::random::Random;
     use wire::effect::{End, Expiry};
-    use wire::record::{self, Flags, Head, Origin};
+    use wire::record::{self, Flags, Head, Label};
 
     use super::*;
     use crate::catalog::Route;
@@ -173,8 +173,8 @@ mod tests {
             if data.apply(db, &effect).is_err() {
                 continue;
             }
-            let (origin, flags) = (Origin::default(), Flags::NONE);
-            let start = record::open(&mut bytes, &Head { opid, epoch, time, origin, flags, db });
+            let (label, flags) = (Label::default(), Flags::NONE);
+            let start = record::open(&mut bytes, &Head { opid, epoch, time, label, flags, db });
             effect.encode(&mut bytes);
             record::close(&mut bytes, start);
             if opid.get().is_multiple_of(COUNT) {

@@ -11,7 +11,7 @@ use base::{Epoch, OpId, Position, UnixMs};
 use binlog::{
     Appender, Barrier, Directory, Disk, OpenError, Options, RawBatch, Retention, SyncPolicy,
 };
-use wire::record::Flags;
+use wire::record::{Flags, Label};
 
 use super::check::after;
 use super::model::{Image, Model, Wrote};
@@ -181,7 +181,7 @@ impl<'a> Life<'a> {
                 appender.begin_group();
             }
             let opid = appender.position().opid + 1;
-            appender.append(Flags::NONE, 0, UnixMs(opid), |out| {
+            appender.append(Flags::NONE, 0, UnixMs(opid), Label::default(), |out| {
                 out.extend_from_slice(&records::payload(wrote));
             });
             is_inside = !wrote.ends_group;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use base::{Epoch, OpId, Position, UnixMs};
-use wire::record::{self, Flags, Head, Origin, Record};
+use wire::record::{self, Flags, Head, Label, Record};
 
 use super::model::{Image, Wrote};
 
@@ -21,7 +21,7 @@ pub(super) fn encode(first: OpId, all: &[Wrote]) -> Vec<u8> {
     for wrote in all {
         let flags = if wrote.ends_group { Flags::NONE } else { Flags::MORE };
         let (epoch, time) = (wrote.epoch, UnixMs(opid.get()));
-        let head = Head { opid, epoch, time, origin: Origin::default(), flags, db: 0 };
+        let head = Head { opid, epoch, time, label: Label::default(), flags, db: 0 };
         let start = record::open(&mut out, &head);
         out.extend_from_slice(&payload(wrote));
         record::close(&mut out, start);

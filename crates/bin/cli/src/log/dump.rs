@@ -267,16 +267,11 @@ fn json_front(record: &Record<'_>) -> serde_json::Value {
 
 fn flags(record: &Record<'_>) -> Vec<String> {
     let head = record.head;
-    let mut flags: Vec<String> =
-        [(Flags::MORE, "more"), (Flags::EXPIRED, "expired"), (Flags::EVICTED, "evicted")]
-            .into_iter()
-            .filter(|(flag, _)| head.flags.contains(*flag))
-            .map(|(_, name)| name.to_owned())
-            .collect();
-    if head.origin.opid > 0 {
-        flags.push(format!("from-{}-{}", head.origin.site, head.origin.opid));
-    }
-    flags
+    [(Flags::MORE, "more"), (Flags::EXPIRED, "expired"), (Flags::EVICTED, "evicted")]
+        .into_iter()
+        .filter(|(flag, _)| head.flags.contains(*flag))
+        .map(|(_, name)| name.to_owned())
+        .collect()
 }
 
 /// Beside the records, so that what reads them is not disturbed.

@@ -139,6 +139,7 @@ fn describe<'a>(effect: &Effect<'a>) -> (&'static str, Vec<Word<'a>>) {
             ("owns", vec![Word::Bytes(slots), named("version", version)])
         }
         Effect::Note { bytes } => ("note", vec![plain(bytes.len())]),
+        Effect::Tick => ("tick", Vec::new()),
         Effect::Transaction { bytes } => ("transaction", vec![plain(bytes.len())]),
         Effect::SetGrouping { text } => ("keep-together", vec![Word::Bytes(text)]),
         Effect::Cut { number } => ("cut", vec![plain(number)]),

@@ -231,9 +231,15 @@ fn what_a_checkpoint_needs_is_not_pruned() {
     let mut image = None;
     for opid in 1..=60u64 {
         let time = base::UnixMs(opid * 1000);
-        appender.append(wire::record::Flags::NONE, 0, time, |out| {
-            wire::effect::Effect::Delete { key: b"a key that is long enough" }.encode(out);
-        });
+        appender.append(
+            wire::record::Flags::NONE,
+            0,
+            time,
+            wire::record::Label::default(),
+            |out| {
+                wire::effect::Effect::Delete { key: b"a key that is long enough" }.encode(out);
+            },
+        );
         appender.commit();
         assert!(appender.log().wait_durable(appender.position().opid));
         if opid == 40 {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use base::{OpId, UnixMs};
 use binlog::{Appender, Directory, Reader, Survey, SyncPolicy, verify};
 use testkit::wait::until;
-use wire::record::Flags;
+use wire::record::{Flags, Label};
 
 use crate::rig::{check_records, follow, master, open, opid, payload};
 
@@ -27,7 +27,7 @@ fn write(appender: &mut Appender, last: u64) {
         for _ in 0..3 {
             let n = appender.position().opid + 1;
             let padding = usize::try_from(n % 40).unwrap();
-            appender.append(Flags::NONE, 0, time(n), |out| {
+            appender.append(Flags::NONE, 0, time(n), Label::default(), |out| {
                 out.extend_from_slice(&payload(n, padding));
             });
         }

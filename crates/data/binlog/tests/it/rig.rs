@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::{ClusterId, Epoch, Incarnation, NodeId, OpId, ShardId, UnixMs};
 use binlog::{Appender, Cursor, Directory, Options, Owner, Step, SyncPolicy};
-use wire::record::{Flags, Record};
+use wire::record::{Flags, Label, Record};
 
 /// Long enough for any machine; nothing waits this long unless it is broken.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -50,7 +50,7 @@ pub(crate) fn append(appender: &mut Appender, count: u64, padding: usize) {
     appender.begin_group();
     for _ in 0..count {
         let n = appender.position().opid + 1;
-        appender.append(Flags::NONE, 0, UnixMs(n), |out| {
+        appender.append(Flags::NONE, 0, UnixMs(n), Label::default(), |out| {
             out.extend_from_slice(&payload(n, padding));
         });
     }

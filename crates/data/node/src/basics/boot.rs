@@ -79,7 +79,7 @@ pub fn log_options(settings: &Settings, wake: Wake) -> Options {
         }
     };
     let policy = settings.appendfsync.policy();
-    let (retention, margin) = (settings.retention, settings.disk_margin);
+    let (retention, margin) = (settings.log_retention(), settings.disk_margin);
     let buffer = match settings.log_buffer_dir.as_str() {
         "" => None,
         // The first process of a container: its end is the end of that `/dev/shm`.

@@ -53,6 +53,8 @@ pub enum Awaited {
         /// The client also waits for pending entries to become idle, so its command runs again on every beat.
         claims: bool,
     },
+    /// Entries of a change feed. The key itself need not exist.
+    Feed,
 }
 
 /// The reply when the deadline passes, and at once inside MULTI.
@@ -64,6 +66,8 @@ pub enum TimeoutReply {
     Busy,
     /// A command of search has no deadline here, and ends by itself with its answer or an error.
     Search,
+    /// A read of a change feed without BLOCK has not heard from all shards.
+    Feed,
     NullArray,
     /// As `NullArray`, but null inside MULTI (BLMOVE): what RESP2 sees of the difference between a
     /// command that did not wait and one that waited in vain.

@@ -343,6 +343,7 @@ impl Blocked {
             TimeoutReply::Ok
             | TimeoutReply::Busy
             | TimeoutReply::Search
+            | TimeoutReply::Feed
             | TimeoutReply::Count(_)
             | TimeoutReply::Unsettled { .. } => true,
             TimeoutReply::NullArray

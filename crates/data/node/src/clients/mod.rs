@@ -15,5 +15,6 @@ pub(crate) mod proxy_notes;
 pub mod pubsub;
 pub(crate) mod redis_replicas;
 pub(crate) mod searches;
+pub(crate) mod threads;
 pub mod tracking;
 pub mod users;

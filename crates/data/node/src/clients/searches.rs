@@ -14,7 +14,6 @@
 mod budget;
 mod builders;
 mod debt;
-mod threads;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,13 +27,12 @@ use protocol::message::IndexDebt;
 use search::{Cursors, Indexes, IsOver, Key, Reader, Rest, Shard};
 use store::Graveyard;
 use store::indexes::QueryMemory;
-pub(crate) use threads::Task;
-use threads::Threads;
 use wire::resp::reply::ErrorReply;
 
 use crate::basics::clock::awake_clock;
 use crate::basics::pacer::{Others, Pacer};
 use crate::clients::client::ClientId;
+use crate::clients::threads::{Task, Threads};
 use crate::context::environment::Environment;
 use crate::data::keyspace::Keyspace;
 

@@ -21,14 +21,16 @@
 
 mod apart;
 mod cleanup;
+mod feeds;
 mod global;
 mod interest;
+mod labels;
 mod log;
 mod look;
 mod marks;
 mod modules;
 mod notify;
-mod parts;
+pub(crate) mod parts;
 pub(crate) mod regroup;
 mod removed;
 mod replay;
@@ -47,18 +49,19 @@ use store::evict::Evictor;
 use store::expire::Expirer;
 use store::{Access, Outcome, Place, Rng, Store, StringRef, Temporary};
 use wire::effect::{Aspect, Effect, Scope};
-use wire::record::Flags;
+use wire::record::{Flags, Purpose, Stamp};
 use wire::stream::Window;
 
 use crate::basics::clock::{Times, effect_to_system, monotonic_clock};
 use crate::basics::config::Settings;
 use crate::basics::outcome::Awaited;
+use crate::data::feed_state::FeedState;
+use crate::data::labels::Labels;
 use crate::data::redis_stream::stream::Stream;
 use crate::data::scrub::Scrub;
 pub(crate) use global::{Global, Writer, ranges_of, slot_set};
 pub(crate) use interest::{Change, Interest};
 pub(crate) use notify::{Class, Stored};
-pub(crate) use parts::TOO_LARGE;
 pub(crate) use slots::WholeChange;
 pub(crate) use tentative::{Deferred, add_locks};
 pub(crate) use write::{Applied, try_in_parts};
@@ -143,6 +146,8 @@ pub struct Keyspace {
     /// The comparison with other nodes of the shard.
     pub(crate) scrub: Scrub,
     marks: marks::Marks,
+    labels: Labels,
+    pub(crate) feeds: FeedState,
     /// The stamps, if the instance is global.
     global: Option<Box<Global>>,
     /// Transactions over several shards.
@@ -208,6 +213,8 @@ impl Keyspace {
             stream: Stream::default(),
             scrub: Scrub::default(),
             marks: marks::Marks::default(),
+            labels: Labels::default(),
+            feeds: FeedState::default(),
             global: None,
             transactions: tentative::Transactions::default(),
             recording: None,
@@ -229,6 +236,7 @@ impl Keyspace {
             seconds: settings.stream_idmp_duration,
             messages: settings.stream_idmp_maxsize,
         };
+        self.feeds.configure(&settings.feeds);
         self.transactions.is_atomic = settings.has_atomic_transactions;
         // An instance gets this parameter only when all processes have its capability.
         self.keeps_producers = !is_member || settings.redis_version.is_some();
@@ -322,6 +330,8 @@ impl Keyspace {
     /// nothing that they cache is certain.
     pub(crate) fn put_store(&mut self, fresh: Store) -> Store {
         self.global = None;
+        // No log has this change, so feeds must find a gap.
+        self.labels.next(Purpose::UNKNOWN);
         self.read_transactions(&[]);
         self.interest.flushed();
         self.scrub.lose_walk("the data was replaced");
@@ -396,6 +406,7 @@ impl Keyspace {
         self.is_disk_scarce = log.is_some_and(|log| log.room() == Room::Scarce && !log.has_limit());
         if now != self.now {
             self.now = now;
+            self.labels.raise(Stamp::before(times.system_now()));
             let access = Access { now, ..*self.store.access() };
             self.store.set_access(access);
         }
@@ -477,7 +488,7 @@ impl Keyspace {
             self.removed.count(effect, outcome);
         }
         if let Some(log) = &mut self.log {
-            log.append(flags, db, time, |out| effect.encode(out));
+            self.labels.append(log, (self.labels.purpose, flags), (db, time), effect);
         }
         if self.stream.is_open() {
             // Replicas of Redis expire by their own clocks, which show the system's time.
@@ -499,10 +510,7 @@ impl Keyspace {
         let Some(first) = string.text(&mut room).first().copied() else { return };
         let effect = Effect::SetRange { key, offset: 0, value: &[first] };
         self.store.apply(self.db, &effect).expect("the key holds a string");
-        let time = self.log_time();
-        if let Some(log) = &mut self.log {
-            log.append(Flags::NONE, self.db, time, |out| effect.encode(out));
-        }
+        self.log_internal(self.db, self.log_time(), &effect);
     }
 
     /// The op that was replayed, or the checkpoint that was loaded, was made at this time.
@@ -585,7 +593,7 @@ impl Keyspace {
             Awaited::Zset => kind == Some(store::Kind::Zset),
             Awaited::Stream => kind == Some(store::Kind::Stream),
             // It hears of it when its group is gone, whatever is there instead.
-            Awaited::Group { .. } => true,
+            Awaited::Group { .. } | Awaited::Feed => true,
         }
     }
 

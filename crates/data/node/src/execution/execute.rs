@@ -11,8 +11,8 @@ mod regroup;
 mod transactions;
 
 use acl::Denial;
-use base::Slot;
 use base::buffer::Shared;
+use base::{Slot, Tick};
 use catalog::{CommandSpec, Flag, Property, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
@@ -28,7 +28,7 @@ use crate::data::keyspace::Keyspace;
 use crate::execution::admit::{Admission, AdmissionContext, to_master};
 use crate::execution::command::table::{self, Resolved};
 use crate::execution::command::{
-    Args, CmdResult, CommandContext, Handler, NodeContext, Queued, Stop, internal,
+    Args, Awaited, CmdResult, CommandContext, Handler, NodeContext, Queued, Stop, internal,
 };
 use crate::policies::eviction::Room;
 use crate::server::accounting::{Caller, count_call, count_error, log_call, measure};
@@ -282,6 +282,9 @@ impl ExecutionContext<'_> {
                 let session = self.node.front.clients.get_mut(token).expect("its command just ran");
                 if session.plays_file {
                     return After::Next;
+                }
+                if on.awaited == Awaited::Feed {
+                    (self.node.feeds.due, self.node.parts_rest_until) = (Tick(0), None);
                 }
                 let command = match &on.again {
                     Some(words) => Queued::of_words(spec, words),

@@ -715,6 +715,7 @@ fn begin(
     let begun = Snapshot::begin_of(walked, keys.store_mut(), &info, is_compressing, drain);
     let mut snapshot = begun.map_err(|_| "another snapshot is being written")?;
     if moved.is_none() {
+        snapshot.add_log_stamps(keys.newest_stamps());
         for record in keys.transaction_records() {
             snapshot.add_transaction(&record);
         }

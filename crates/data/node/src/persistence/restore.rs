@@ -252,6 +252,7 @@ impl Restore {
         {
             keys.note_time(made_at);
         }
+        keys.read_log_stamps(loader.facts());
         keys.read_slots(loader.facts().slots.as_ref());
         if loaded.position == expected {
             keys.read_transactions(&loader.facts().transactions);

@@ -93,7 +93,7 @@ pub(crate) fn not_counted_without_log(env: &Environment, front: &Frontend, keys:
     let timelines =
         keys.global().into_iter().flat_map(|it| std::iter::once(&it.shard).chain(&it.former));
     let stamps: usize = timelines.map(|it| it.stamp_bytes() + it.bytes_kept_for_checkpoint()).sum();
-    (waiting + stamps) as u64 + backlog_beyond_bound(env, keys)
+    (waiting + stamps + feed::held_bytes()) as u64 + backlog_beyond_bound(env, keys)
 }
 
 /// The bytes of the backlog beyond `repl-backlog-size`. They are kept because a replica needs them, or just needed them.

@@ -97,7 +97,6 @@ impl Replication {
         let (written, durable) =
             keys.log().map_or((position.opid, position.opid), |log| (log.written(), log.durable()));
         let (phase, phase_percent) = self.phase();
-        let script = node.scripts.running.as_ref().filter(|script| script.is_busy);
         let (clock, disk) = (node.env.clock.facts(), node.env.disk.facts(awake_clock()));
         let (role, link, sync, replicas) = match &self.role {
             Role::None => (NodeRole::None, None, None, Vec::new()),
@@ -117,6 +116,7 @@ impl Replication {
         NodeState {
             global: node.regions.report(keys, self),
             global_order: node.regions.version(),
+            feed_groups: Node::report_feeds(keys),
             cluster: owner.cluster,
             shard: owner.shard,
             node: owner.node,
@@ -152,7 +152,7 @@ impl Replication {
             sync_restarts: self.full_syncs.restarts(),
             scrub: self.scrub_state(keys),
             clock_ahead_ms: if clock.is_stepped { clock.ahead_ms } else { 0 },
-            script_ms: script.map_or(0, |script| awake_clock().ms_since(script.began)),
+            script_ms: busy_script_ms(node),
             write_stalled_ms: disk.write_stalled_ms,
             sync_stalled_ms: disk.sync_stalled_ms,
             disk: disk_state(disk, keys),
@@ -324,6 +324,11 @@ fn replica_state(report: &ReplicaReport) -> ReplicaState {
         lag_ms: report.lag_ms,
         sync: sync_state(report.progress),
     }
+}
+
+fn busy_script_ms(node: &Node) -> u64 {
+    let script = node.scripts.running.as_ref().filter(|script| script.is_busy);
+    script.map_or(0, |script| awake_clock().ms_since(script.began))
 }
 
 fn replica_facts(report: &ReplicaReport) -> ReplicaFacts {

@@ -245,6 +245,7 @@ impl Replication {
         self.tell_discarded(&directory, &discarded, common);
         let store = load.store.take().expect("it is complete");
         around.keys.put_store(*store).abandon();
+        around.keys.read_log_stamps(load.loader.facts());
         around.keys.read_slots(load.loader.facts().slots.as_ref());
         around.keys.read_transactions(&load.loader.facts().transactions);
         around.keys.read_stamps(load.loader.facts().stamps.as_deref());

@@ -15,6 +15,7 @@
 mod caches;
 mod cuts;
 mod direct;
+pub(crate) mod feeds;
 mod grouping;
 mod routes;
 mod state_watch;
@@ -98,6 +99,7 @@ pub struct Node {
     /// Which keys are used most, and which are largest.
     pub(crate) top_keys: TopKeys,
     pub(crate) searches: Searches,
+    pub(crate) feeds: feeds::FeedWork,
     /// Recent commands that removed many keys at once.
     pub(crate) removals: Removals,
     pub(crate) metrics: Metrics,
@@ -142,6 +144,7 @@ impl Node {
             warned_maxmemory: 0,
             top_keys: TopKeys::default(),
             searches: Searches::default(),
+            feeds: feeds::FeedWork::default(),
             removals: Removals::default(),
             metrics: Metrics::new(monotonic_clock()),
             is_error_counted: false,
@@ -210,7 +213,7 @@ impl Node {
         if let Some(log) = keys.log() {
             let log = log.log();
             log.set_policy(settings.appendfsync.policy());
-            log.set_retention(settings.retention);
+            log.set_retention(settings.log_retention());
             log.set_margin(settings.disk_margin);
             if self.replication.is_some() {
                 log.set_volatile(!settings.has_disk);
@@ -245,6 +248,8 @@ impl Node {
         store.set_thresholds(settings.thresholds());
         store.set_access(settings.access(self.env.now));
         keys.configure(settings, self.replication.is_some());
+        keys.feeds.shard = self.replication.as_ref().map(|role| role.identity().owner.shard);
+        self.feeds.due = Tick(0);
     }
 
     /// Whether data is read from disk, or comes from a master while other data is served.

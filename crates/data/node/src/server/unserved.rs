@@ -10,6 +10,10 @@ const UNSETTLED: ErrorReply = ErrorReply::new(
     "ERR the config servers have not confirmed the change in time; it may still be made: see `pollux instance show`",
 );
 
+const FEED_TIMEOUT: ErrorReply = ErrorReply::new(
+    "TRYAGAIN the feed has not heard from all shards yet. Repeat the command, outside of MULTI and scripts",
+);
+
 impl Quorum {
     pub(crate) fn reached(&self, node: &Node, keys: &Keyspace) -> Reached {
         let replication = node.replication.as_deref();
@@ -55,6 +59,7 @@ impl Unserved {
                 Unserved::Error(ErrorReply::new("ERR a snapshot is being written, try again later"))
             }
             TimeoutReply::Search => Unserved::Error(search::TIMEOUT),
+            TimeoutReply::Feed => Unserved::Error(FEED_TIMEOUT),
             TimeoutReply::Count(count) => Unserved::Count(count),
             TimeoutReply::Unsettled { number } => node
                 .held_reply(number, UNSETTLED)

@@ -316,7 +316,11 @@ impl Moves {
             // It changes nothing, but no fence before had this op, nor has one that comes later.
             keys.mark(&Effect::SwapDb { a: 0, b: 0 });
             // Before the threads see the op, which wakes them: they are to tell of it at once.
-            given.set_fence(Fence { op: keys.newest_op(), keys: count as u64 });
+            given.set_fence(Fence {
+                op: keys.newest_op(),
+                keys: count as u64,
+                stamp: keys.newest_stamps().of_any,
+            });
             keys.commit();
         }
         former.is_some() && former != self.fenced

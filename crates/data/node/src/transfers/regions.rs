@@ -78,11 +78,6 @@ fn own_slots(keys: &Keyspace) -> SlotSet {
     keys.marked_slots().filter(|_| keys.is_sharded()).cloned().unwrap_or_else(SlotSet::all)
 }
 
-/// Whether every successor of this master has the op. A master without replicas is succeeded by its own disk.
-fn is_held(keys: &Keyspace, role: &Replication, op: u64) -> bool {
-    role.is_held_by_set(op) && (!role.is_held_by_set(u64::MAX) || keys.is_synced(op))
-}
-
 impl Regions {
     pub(crate) fn receive_order(&mut self, order: Option<NodeOrder>, keys: &mut Keyspace) {
         if let (Some(order), Some(global)) = (&order, keys.global_mut()) {
@@ -286,7 +281,7 @@ impl Regions {
     pub(crate) fn report(&self, keys: &Keyspace, role: &Replication) -> Option<Box<NodeProgress>> {
         let global = keys.global()?;
         let (shard, own) = (&global.shard, own_slots(keys));
-        let held = self.followed.filter(|(_, op)| is_held(keys, role, *op));
+        let held = self.followed.filter(|(_, op)| keys.is_held(*op, |op| role.is_held_by_set(op)));
         let mut peers = BTreeMap::<MemberId, PeerProgress>::new();
         for (slots, progress) in shard.progress() {
             for peer in &progress.peers {

@@ -13,6 +13,7 @@ mod differential;
 mod digest;
 mod dump;
 mod durability;
+mod feeds;
 mod forms;
 #[cfg(debug_assertions)]
 mod freeing;

@@ -13,7 +13,7 @@ use testkit::wait::until;
 use trust::Name;
 use wire::effect::{Effect, End, Expiry};
 use wire::frame::Frame;
-use wire::record::{self, Flags, Head, Origin};
+use wire::record::{self, Flags, Head, Label};
 use wire::resp::response::Response;
 
 use crate::shard::{CLUSTER, Node, call, free_endpoint, hello, one_node, text, two_nodes};
@@ -508,7 +508,7 @@ fn frame_of(first: u64, effects: &[Effect<'_>]) -> Vec<u8> {
             opid: OpId::new(opid).unwrap(),
             epoch: Epoch(1),
             time: UnixMs(1),
-            origin: Origin::default(),
+            label: Label::default(),
             flags: Flags::MORE,
             db: 0,
         };

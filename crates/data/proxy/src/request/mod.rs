@@ -110,12 +110,17 @@ pub(crate) fn refusal_among(replies: &[u8], request: &[u8]) -> Option<Refusal> {
     first(commands.len() == 1 && commands.iter().any(is_script))
 }
 
-/// Whether the command may block. XREAD and XREADGROUP block only with BLOCK.
+/// Whether the command may block. XREAD and XREADGROUP block only with BLOCK, or for a change feed, which asks all shards.
 pub(crate) fn may_wait(spec: &CommandSpec, args: &Args<'_>) -> bool {
     match spec.group {
         Group::Search => crate::split::searches(spec, args),
-        _ => !reads_streams(spec) || block_at(args).is_some(),
+        _ => !reads_streams(spec) || block_at(args).is_some() || reads_feed(args),
     }
+}
+
+/// Whether an XREAD or XREADGROUP reads a change feed, which is the only stream of its command.
+fn reads_feed(args: &Args<'_>) -> bool {
+    args.key(args.len() - 2).starts_with(protocol::feeds::KEY_PREFIX.as_bytes())
 }
 
 /// The reply of a blocking command after its timeout. The proxy uses this when no node can give the reply.

@@ -186,6 +186,7 @@ pub(crate) fn apply(
         | Effect::Owns { .. }
         | Effect::Cut { .. }
         | Effect::Transaction { .. }
+        | Effect::Tick
         | Effect::Note { .. } => Ok(Outcome(0)),
         Effect::Delete { key } => Ok(Outcome::flag(target(store, db, key).remove())),
         Effect::SetString { key, value, expiry } => {

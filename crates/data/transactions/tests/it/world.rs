@@ -130,7 +130,13 @@ impl Shard {
             replies.push(encode(&(before + amount)));
         }
         let undo = if undo.is_empty() { Vec::new() } else { encode(&undo) };
-        Some(participant::finish(self, step, Ok(replies), participant::Written { undo, redo }, now))
+        Some(participant::finish(
+            self,
+            step,
+            Ok(replies),
+            participant::Written { undo, redo, has_effects: false },
+            now,
+        ))
     }
 }
 

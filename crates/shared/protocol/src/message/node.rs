@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ChangeRequest, MoveState, SourceState};
 use crate::Capabilities;
+use crate::feeds::FeedGroup;
 use crate::global::NodeProgress;
 
 /// One look at a node, taken by its executor between two turns, so that all numbers belong together.
@@ -144,6 +145,9 @@ pub struct NodeState {
     /// The version of the order for a global instance that this process was given last; `Some(0)` for "not global".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub global_order: Option<u64>,
+    /// Of a master: the consumer groups of the feeds whose keys are in its shard.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub feed_groups: Vec<FeedGroup>,
     /// Commands that took many keys at once: the newest of the last hour.
     #[serde(default)]
     pub removals: Vec<Removal>,
@@ -284,6 +288,7 @@ impl NodeState {
             moves: Vec::new(),
             global: None,
             global_order: None,
+            feed_groups: Vec::new(),
             removals: Vec::new(),
             removal_runs: Vec::new(),
             direct_clients: None,

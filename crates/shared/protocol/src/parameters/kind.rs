@@ -7,6 +7,8 @@ use base::duration::parse_ms;
 use base::number::{parse_i64, parse_memory};
 use base::{KeyGroups, size};
 
+use crate::feeds::Feeds;
+
 /// What a parameter's value may be.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
@@ -63,6 +65,8 @@ pub enum Kind {
     OomScores,
     /// See [`KeyGroups`].
     KeyGroups,
+    /// See [`Feeds`].
+    Feeds,
 }
 
 /// Why text is no value, in Redis' words.
@@ -125,6 +129,7 @@ impl Kind {
             Kind::Events => format!("letters from A{EVENT_LETTERS}, or empty"),
             Kind::Percentiles => "numbers from 0 to 100".into(),
             Kind::KeyGroups => "patterns such as bull:*, or empty".into(),
+            Kind::Feeds => "feeds such as users=user:*, or empty".into(),
             Kind::OomScores => "three integers from -2000 to 2000".into(),
         }
     }
@@ -139,6 +144,7 @@ impl Kind {
                 | Kind::Percentiles
                 | Kind::OomScores
                 | Kind::KeyGroups
+                | Kind::Feeds
         )
     }
 
@@ -231,6 +237,7 @@ impl Kind {
             Kind::OutputLimits => output_limits(text, old),
             Kind::Events => events(text),
             Kind::KeyGroups => text.parse::<KeyGroups>().map(String::from),
+            Kind::Feeds => text.parse::<Feeds>().map(|feeds| feeds.to_string()),
             Kind::Percentiles => percentiles(text),
             Kind::OomScores => oom_scores(text),
         }

@@ -33,6 +33,8 @@ pub const PROXY_ORDER: &str = "proxy-order";
 pub const CROSS_SLOT_TRANSACTIONS: &str = "cross-slot-transactions";
 /// The parameter with the [`base::KeyGroups`] that an instance should have.
 pub const KEEP_TOGETHER: &str = "keep-together";
+/// The parameter with the [`Feeds`](crate::feeds::Feeds) of an instance.
+pub const FEEDS: &str = "feeds";
 /// The parameter that lets the config servers form key groups.
 pub const KEEP_TOGETHER_AUTO: &str = "keep-together-auto";
 /// The parameter in which the config servers store those groups.

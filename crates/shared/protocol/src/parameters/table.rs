@@ -278,6 +278,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("enable-module-command", ACCESS, "no").at_start().about("no effect: there are no modules"),
     row("enable-protected-configs", ACCESS, "no").at_start().about("who may set protected parameters"),
     row("enable-search", BOOL, "yes").formerly("no").needs(Capability::Search).about("Pollux only: whether an instance takes new [search indexes](../guides/search.md). `pollux server` always takes them"),
+    row("feeds", Kind::Feeds, "").needs(Capability::Feeds).about("Pollux only: the [change feeds](../guides/feeds.md), as `pollux feed create` writes them"),
     row("full-sync-bytes-per-second", memory(0, SIGNED_MAX), "0").about("Pollux only: bytes of snapshots that a master sends to all its replicas together; 0: as fast as possible, 128 MiB while the executor is busy"),
     row("full-sync-load", Kind::Choice(&["beside", "instead"]), "beside").about("Pollux only: `beside`: a replica keeps its data until the master's is complete in memory, unless `maxmemory` does not allow both; `instead`: it removes its data first"),
     row("full-sync-resume-seconds", int(0, 86400), "60").about("Pollux only: how long a master keeps an image, and the log after it, for a replica that was cut off during a full sync"),

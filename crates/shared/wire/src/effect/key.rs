@@ -22,6 +22,7 @@ pub fn only_key(payload: &[u8]) -> Option<&[u8]> {
         | tag::OWNS
         | tag::CUT
         | tag::TRANSACTION
+        | tag::TICK
         | tag::SET_GROUPING
         | tag::NOTE => None,
         _ => take_bytes(&mut fields),
@@ -132,6 +133,7 @@ impl<'a> Effect<'a> {
             | Effect::Owns { .. }
             | Effect::Cut { .. }
             | Effect::Note { .. }
+            | Effect::Tick
             | Effect::Transaction { .. } => Scope::NoKey,
         }
     }

@@ -59,5 +59,6 @@ pub(super) const OWNS: u8 = 114;
 pub(super) const CUT: u8 = 115;
 pub(super) const NOTE: u8 = 116;
 pub(super) const TRANSACTION: u8 = 117;
+pub(super) const TICK: u8 = 118;
 pub(super) const JSON: u8 = 128;
 pub(super) const BLOOM: u8 = 129;

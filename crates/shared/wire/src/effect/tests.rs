@@ -27,6 +27,7 @@ fn samples() -> Vec<Effect<'static>> {
         Effect::Cut { number: 1_700_000_000_000 },
         Effect::Note { bytes: b"note" },
         Effect::Transaction { bytes: b"record" },
+        Effect::Tick,
         Effect::SetGrouping { text: b"bull:*" },
         Effect::SwapDb { a: 0, b: 255 },
         Effect::SetString { key, value, expiry: Expiry::Clear },

@@ -20,7 +20,7 @@ use testkit::random::Random;
 use testkit::wait::{eventually, until};
 use transfer::{Archiver, Store, Uploads};
 use wire::effect::{Effect, End, Expiry};
-use wire::record::Flags;
+use wire::record::{Flags, Label};
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
 /// Small, so that there are many.
@@ -148,7 +148,9 @@ impl Node {
         let mut bytes = Vec::new();
         effect.encode(&mut bytes);
         let log = self.log.as_mut().unwrap();
-        log.append(Flags::NONE, db, UnixMs(self.clock), |out| out.extend_from_slice(&bytes));
+        log.append(Flags::NONE, db, UnixMs(self.clock), Label::default(), |out| {
+            out.extend_from_slice(&bytes)
+        });
         self.effects.push((db, bytes));
         true
     }

@@ -1,5 +1,5 @@
 use base::{ClusterId, Incarnation, NodeId, ShardId, UnixMs};
-use wire::record::Flags;
+use wire::record::{Flags, Label};
 
 use super::*;
 use crate::consumer::NamedConsumer;
@@ -28,7 +28,9 @@ fn write(directory: Directory, epoch: u64, end: u64) -> Directory {
     let mut appender = directory.start(options).unwrap();
     appender.begin_mastership(Epoch(epoch)).unwrap();
     while appender.position().opid < end {
-        appender.append(Flags::NONE, 0, UnixMs(1), |out| out.extend_from_slice(&[b'x'; 40]));
+        appender.append(Flags::NONE, 0, UnixMs(1), Label::default(), |out| {
+            out.extend_from_slice(&[b'x'; 40])
+        });
         appender.commit();
     }
     appender.stop().unwrap()

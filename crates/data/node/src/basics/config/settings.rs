@@ -127,6 +127,7 @@ pub struct Settings {
     pub keep_together: base::KeyGroups,
     /// The part of `keep_together` that no user has ordered.
     pub keep_together_found: base::KeyGroups,
+    pub feeds: protocol::feeds::Feeds,
     /// `None`: `auto`.
     pub redis_version: Option<RedisVersion>,
     /// A command that removes so many of all keys is noted, per cent; 0: none.
@@ -400,6 +401,12 @@ pub struct CommandLogSettings {
 }
 
 impl Settings {
+    /// A reader of a feed may come back at any position, so with a feed the log stays as long as for a registered consumer.
+    pub(crate) fn log_retention(&self) -> Retention {
+        let for_feeds = if self.feeds.is_empty() { 0 } else { self.retention.consumer_bytes_max };
+        Retention { bytes_max: self.retention.bytes_max.max(for_feeds), ..self.retention }
+    }
+
     /// When collections leave their compact encodings.
     pub fn thresholds(&self) -> Thresholds {
         let size = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
@@ -515,6 +522,7 @@ impl Settings {
             search_timeout_ms: values.number("search-timeout"),
             has_atomic_transactions: values.text("cross-slot-transactions") == "atomic",
             keep_together: values.key_groups(),
+            feeds: values.text("feeds").parse().unwrap_or_default(),
             keep_together_found: values.text("keep-together-found").parse().unwrap_or_default(),
             lua_memory_limit: values.number("lua-memory-limit"),
             redis_version: values.redis_version(),

@@ -5,8 +5,8 @@
 
 use base::Awake;
 
-use super::threads::THREADS_MAX;
 use super::{Stage, Wait};
+use crate::clients::threads::THREADS_MAX;
 
 /// The budget is this part of `maxmemory`, within the two bounds.
 const PART_OF_MAXMEMORY: u64 = 8;

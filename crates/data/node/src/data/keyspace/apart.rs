@@ -1,7 +1,8 @@
 //! RENAME, COPY and MOVE between two slots of a shard among several, and in a global instance.
 //!
 //! Each of the two slots may go to another shard, together with what the log says of it. So the log says what becomes of either key by
-//! itself, and not that one takes the value of the other. Regions, too, merge each key by itself.
+//! itself, and not that one takes the value of the other. Regions, too, merge each key by itself,
+//! and the readers of a feed do not know a key from outside of that feed.
 
 use store::unfold;
 use wire::effect::{Effect, Scope};
@@ -27,6 +28,7 @@ impl Keyspace {
 
     fn may_part(&self, from: &[u8], to: &[u8]) -> bool {
         self.is_global()
+            || self.enters_feed(from, to)
             || self.is_sharded() && self.grouping().slot_of(from) != self.grouping().slot_of(to)
     }
 }

@@ -217,7 +217,9 @@ impl Keyspace {
         let victim = loop {
             draws.next()?;
             let victim = self.evictor.victim(&self.store, policy, samples, &mut self.rng)?;
-            if self.transactions.table.holder(&victim.key).is_none() && self.may_remove(&victim.key)
+            if self.transactions.table.holder(&victim.key).is_none()
+                && self.may_remove(&victim.key)
+                && self.feeds.all.of_key(&victim.key).is_none()
             {
                 break victim;
             }

@@ -3,11 +3,11 @@
 use binlog::{Appender, Barrier, Health, RegisterError, SyncPolicy};
 use catalog::{Args, CommandSpec};
 use wire::effect::Effect;
-use wire::record::Flags;
+use wire::record::Stamp;
 
 use super::Keyspace;
 use super::removed::Removed;
-use crate::basics::clock::monotonic_clock;
+use crate::basics::clock::{monotonic_clock, wall_clock};
 use crate::data::redis_stream::quote::is_quoted;
 
 /// Name under which the log knows the archive of the instance.
@@ -18,6 +18,11 @@ impl Keyspace {
     pub fn attach_log(&mut self, log: Appender) {
         self.marks.cut.may_be_new(monotonic_clock());
         self.log_began = log.position().opid;
+        if self.labels.newest.of_change == Stamp(0) && !self.store.is_empty() {
+            // The keys come from a file, so no log has their changes.
+            self.labels.newest.of_change = Stamp::before(wall_clock());
+        }
+        self.labels.opened = (self.log_began, self.labels.newest);
         self.log = Some(log);
     }
 
@@ -154,9 +159,7 @@ impl Keyspace {
 
     /// Writes a mark into the history, as an op of its own that changes nothing.
     pub(crate) fn mark(&mut self, effect: &Effect<'_>) {
-        if let Some(log) = &mut self.log {
-            log.append(Flags::NONE, 0, self.now, |out| effect.encode(out));
-        }
+        self.log_internal(0, self.now, effect);
     }
 
     /// The archive has the log up to this op: what follows is kept for it. None: there is no archive any more.
@@ -186,6 +189,21 @@ impl Keyspace {
     pub(crate) fn is_synced(&self, op: u64) -> bool {
         let Some(log) = &self.log else { return false };
         log.policy() == SyncPolicy::Never || log.durable() >= op
+    }
+
+    /// Whether every successor of this master has the op. A master without replicas is succeeded by its own disk.
+    pub(crate) fn is_held(&self, op: u64, is_replicated: impl Fn(u64) -> bool) -> bool {
+        is_replicated(op) && (!is_replicated(u64::MAX) || self.is_synced(op))
+    }
+
+    /// The newest op up to `last` that [`is_held`](Self::is_held).
+    pub(crate) fn newest_held(&self, last: u64, is_replicated: impl Fn(u64) -> bool) -> u64 {
+        let (mut held, mut above) = (0, last + 1);
+        while above - held > 1 {
+            let middle = held + (above - held) / 2;
+            *if self.is_held(middle, &is_replicated) { &mut held } else { &mut above } = middle;
+        }
+        held
     }
 
     /// Starts the fsync that [`is_synced`](Self::is_synced) waits for, instead of waiting for the next second.

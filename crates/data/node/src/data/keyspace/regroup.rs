@@ -12,7 +12,7 @@ use store::{Db, unfold, unfold_part};
 use transactions::message::{Dumps, Failure, Id, Locks};
 use transactions::participant::Shard as _;
 use wire::effect::{Effect, shifted};
-use wire::record::Flags;
+use wire::record::{Flags, Purpose, Stamp};
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 use super::Keyspace;
@@ -29,6 +29,9 @@ const EFFECT_COST_BYTES: usize = 96 << 10;
 const DUMP_BYTES_MAX: usize = 64 << 20;
 /// The number of elements by which the size of a collection is estimated.
 const SAMPLES: usize = 8;
+
+/// In a dump, this number in place of a database is followed by the newest stamp of the exporting shard.
+const STAMP_MARK: u64 = 1 << 16;
 
 /// What a shard must remember between the steps of a round.
 #[derive(Debug, Default)]
@@ -136,6 +139,30 @@ impl Keyspace {
         (wanted, range): (&KeyGroups, &Range<usize>),
         shard_of: impl Fn(Slot) -> Option<ShardId>,
     ) -> Result<Dumps, Failure> {
+        self.with_purpose(Purpose::INTERNAL, |keys| {
+            keys.remove_movers(parts, (wanted, range), shard_of)
+        })
+    }
+
+    /// Gives each of these shards a dump with this shard's stamp. Even a deleted key must keep the order of its changes.
+    pub(crate) fn add_stamp(&self, dumps: &mut Dumps, shards: impl Iterator<Item = ShardId>) {
+        for shard in shards.filter(|_| !self.feeds.all.is_empty()) {
+            if dumps.iter().all(|(to, _)| *to != shard) {
+                dumps.push((shard, self.new_dump()));
+            }
+            for (_, dump) in dumps.iter_mut().filter(|(to, _)| *to == shard) {
+                put_u64(dump, STAMP_MARK);
+                put_u64(dump, self.labels.newest.of_any.0);
+            }
+        }
+    }
+
+    fn remove_movers(
+        &mut self,
+        parts: &mut Parts,
+        (wanted, range): (&KeyGroups, &Range<usize>),
+        shard_of: impl Fn(Slot) -> Option<ShardId>,
+    ) -> Result<Dumps, Failure> {
         let next = self.grouping().with(range, wanted);
         self.note_regrouping();
         *parts = Parts::default();
@@ -232,7 +259,8 @@ impl Keyspace {
         is_outdated: impl Fn(&[u8]) -> bool,
     ) -> Result<(), Failure> {
         self.check_room([dump.len()].into_iter()).map_err(|_| too_large())?;
-        self.apply_dump(parts, dump, is_outdated).ok_or(Failure::Unavailable)?;
+        self.with_purpose(Purpose::INTERNAL, |keys| keys.apply_dump(parts, dump, is_outdated))
+            .ok_or(Failure::Unavailable)?;
         if self.is_step_too_large() { Err(too_large()) } else { Ok(()) }
     }
 
@@ -248,8 +276,12 @@ impl Keyspace {
         let shift_ms =
             shift_ms(self.lead_ms.checked_sub(lead_ms)?, Some(there), (self.now, self.log_time()));
         while !dump.is_empty() {
-            let db =
-                u16::try_from(take_u64(&mut dump)?).ok().filter(|db| *db < self.databases())?;
+            let db = take_u64(&mut dump)?;
+            if db == STAMP_MARK {
+                self.seal(Stamp(take_u64(&mut dump)?));
+                continue;
+            }
+            let db = u16::try_from(db).ok().filter(|db| *db < self.databases())?;
             match Effect::decode(take_bytes(&mut dump)?).ok()? {
                 // If the giver lacked rounds, this shard has not expected the key, and has not locked it.
                 Effect::Delete { key } if !self.serves(key) || !self.lock_in_step(key) => {

@@ -21,6 +21,7 @@ impl Keyspace {
             let effect =
                 Effect::decode(payload).map_err(|error| ReplayError::Effect { opid, error })?;
             self.note_time(head.time);
+            self.labels.newest.note(head.dated_label());
             self.replay_note(&effect, opid.get());
             self.replay(head.db, &effect).map_err(|error| ReplayError::Apply { opid, error })?;
             count += 1;

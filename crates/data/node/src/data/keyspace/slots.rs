@@ -15,7 +15,6 @@ use base::{Slot, SlotSet};
 use store::expire::Expiring;
 use store::{ApplyError, Entry};
 use wire::effect::Effect;
-use wire::record::Flags;
 
 use super::Keyspace;
 use crate::basics::clock::monotonic_clock;
@@ -153,9 +152,7 @@ impl Keyspace {
         self.release_unseen(effect);
         self.store.apply(db, effect)?;
         self.tally.changes += 1;
-        if let Some(log) = &mut self.log {
-            log.append(Flags::NONE, db, self.now, |out| effect.encode(out));
-        }
+        self.log_internal(db, self.now, effect);
         Ok(())
     }
 
@@ -165,7 +162,7 @@ impl Keyspace {
         let is_all = matches!(effect, Effect::FlushAll);
         let dbs = if is_all { 0..self.databases() } else { self.db..self.db + 1 };
         let Some(taking) = self.taking.as_deref() else {
-            self.apply(effect)?;
+            self.change_databases(effect)?;
             self.note_whole_change(WholeChange::Flushed);
             return Ok(());
         };
@@ -174,7 +171,7 @@ impl Keyspace {
         if is_sparing {
             self.flush_others(dbs, &effect)?;
         } else {
-            self.apply(effect)?;
+            self.change_databases(effect)?;
         }
         let change = if is_sparing { WholeChange::Spared } else { WholeChange::Flushed };
         self.note_whole_change(change);
@@ -186,10 +183,11 @@ impl Keyspace {
         if self.interest.has_watched() {
             self.note_before(self.db, effect);
         }
+        let feeds = self.feeds.all.clone();
         for db in dbs {
             let others = self.taking.iter().flat_map(|it| self.store.db(db).iter_in(&it.others));
             let keys: Vec<Box<[u8]>> = others.map(|entry| entry.key().into()).collect();
-            for key in &keys {
+            for key in keys.iter().filter(|key| feeds.of_key(key).is_none()) {
                 self.apply_unheard(db, &Effect::Delete { key })?;
             }
             for name in &Vec::from_iter(self.store.db(db).indexes().keys().cloned()) {
@@ -204,7 +202,7 @@ impl Keyspace {
 
     /// SWAPDB.
     pub(crate) fn swap_databases(&mut self, a: u16, b: u16) -> CmdResult {
-        self.apply(Effect::SwapDb { a, b })?;
+        self.change_databases(Effect::SwapDb { a, b })?;
         self.note_whole_change(WholeChange::Swapped(a, b));
         Ok(())
     }

@@ -22,7 +22,7 @@ use store::Outcome;
 use transactions::message::{Id, Locks, decode, encode};
 use transactions::{Record, Table, participant};
 use wire::effect::Effect;
-use wire::record::Flags;
+use wire::record::{Flags, Purpose};
 use wire::stream::StreamId;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
@@ -83,6 +83,8 @@ pub(super) struct Recording {
     truncations: usize,
     /// The step changes the grouping, which must not move a hidden key.
     is_regrouping: bool,
+    /// [`Keyspace::open_bytes`] before the first record.
+    log_start: usize,
 }
 
 impl Recording {
@@ -168,7 +170,11 @@ impl Keyspace {
         let known = part.and_then(|id| self.transactions.pending.remove(&id));
         let pending = known.unwrap_or_else(|| Pending { began: self.now, ..Pending::default() });
         let now = mem::replace(&mut self.now, pending.began);
-        self.recording = Some(Box::new(Recording { part, pending, now, ..Recording::default() }));
+        let log_start = self.open_bytes();
+        self.recording =
+            Some(Box::new(Recording { part, pending, now, log_start, ..Recording::default() }));
+        // The outcome of a trial is known before its group ends.
+        self.labels.purpose = if part.is_some() { Purpose::TENTATIVE } else { Purpose::WRITE };
     }
 
     /// Whether the running step has exceeded [`UNDO_BYTES_MAX`]. Its transaction must abort.
@@ -180,10 +186,11 @@ impl Keyspace {
     pub(crate) fn end_step(&mut self, id: Id, locks: &mut Locks) -> participant::Written {
         let recording = self.recording.take().expect("a step runs");
         let undo = recording.undo();
-        self.now = recording.now;
+        (self.now, self.labels.purpose) = (recording.now, Purpose::WRITE);
         locks.keys.extend(recording.locked);
         self.transactions.pending.insert(id, recording.pending);
-        participant::Written { undo, redo: recording.redo }
+        let has_effects = self.open_bytes() > recording.log_start;
+        participant::Written { undo, redo: recording.redo, has_effects }
     }
 
     /// Makes the running trial fail, if there is a trial.
@@ -200,6 +207,11 @@ impl Keyspace {
     /// Ends a trial. Returns `false` if the trial has failed and was undone.
     pub(crate) fn end_trial(&mut self) -> bool {
         let Some(mut recording) = self.recording.take() else { return true };
+        if let Some(log) = &mut self.log
+            && (recording.has_failed || !recording.redo.is_empty())
+        {
+            log.set_purpose(recording.log_start, Purpose::INTERNAL);
+        }
         if recording.has_failed {
             participant::Shard::undo(self, &recording.undo());
         } else {
@@ -384,7 +396,7 @@ impl participant::Shard for Keyspace {
             let is_muted = |key| streams.contains(&(db, key)) || self.is_kept(key);
             let is_muted = effect.only_key().is_some_and(is_muted);
             self.stream.mute(is_muted);
-            self.apply_inverse(db, &effect);
+            self.with_purpose(Purpose::UNDO, |keys| keys.apply_inverse(db, &effect));
             self.stream.mute(false);
         }
         self.send_whole(streams);

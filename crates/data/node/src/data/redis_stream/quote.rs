@@ -16,6 +16,10 @@ pub(crate) fn is_quoted(name: &str, args: &Args<'_>) -> bool {
         // Valkey, and Redis before 8.8, lack AGGREGATE COUNT.
         return !(4..args.len()).any(|at| args.is(at - 1, "aggregate") && args.is(at, "count"));
     }
+    if matches!(name, "xgroup|create" | "xgroup|setid") {
+        // Redis would refuse a missing key, or take another position for `$`, if the key is a change feed.
+        return !args.key(2).starts_with(protocol::feeds::KEY_PREFIX.as_bytes());
+    }
     matches!(
         name,
         "bitfield"
@@ -49,8 +53,6 @@ pub(crate) fn is_quoted(name: &str, args: &Args<'_>) -> bool {
             | "sunionstore"
             | "unlink"
             | "xdel"
-            | "xgroup|create"
-            | "xgroup|setid"
             | "xsetid"
             | "zadd"
             | "zdiffstore"

@@ -90,6 +90,7 @@ pub(super) fn effect(
         | Effect::Owns { .. }
         | Effect::Cut { .. }
         | Effect::Transaction { .. }
+        | Effect::Tick
         | Effect::SetGrouping { .. }
         | Effect::Note { .. } => return 0,
         Effect::FlushDb => command(out, &[b"FLUSHDB"]),

@@ -16,7 +16,8 @@ use wire::resp::reply::ErrorReply;
 
 use super::{Args, Binding, BlockOn, CmdResult, Handler, NodeContext, Stop, TimeoutReply};
 use crate::basics::clock::awake_clock;
-use crate::clients::searches::{SLICE, Stage, Task, Wait};
+use crate::clients::searches::{SLICE, Stage, Wait};
+use crate::clients::threads::Task;
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("ft._list", Handler::Node(define::list)),
@@ -143,8 +144,11 @@ fn hand_over(
     step: impl FnOnce(IsOver<'_>) -> Result<Stage, ErrorReply> + Send + 'static,
 ) -> Result<Task<Result<Stage, ErrorReply>>, ErrorReply> {
     let (wake, memory) = (cx.node.front.net.wake_handle(), wait.memory.clone());
-    let task =
-        cx.node.searches.threads.start(wake, move |is_over| memory.measure(|| step(is_over)));
+    let task = cx
+        .node
+        .searches
+        .threads
+        .start("search", wake, move |is_over| memory.measure(|| step(is_over)));
     task.map_err(|why| format!("ERR a thread of search cannot start: {why}").into())
 }
 

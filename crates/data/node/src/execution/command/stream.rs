@@ -3,6 +3,7 @@
 mod add;
 mod claim;
 mod delete;
+mod feed;
 mod group;
 mod ids;
 mod info;
@@ -21,33 +22,43 @@ use super::element::element;
 use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::data::keyspace::Class;
 
+/// A handler that refuses the key of a change feed at this argument.
+macro_rules! not_for_feeds {
+    ($at:literal, $run:path) => {
+        Handler::Data(|cx, args| {
+            feed::refuse(cx.keys, args.key($at))?;
+            $run(cx, args)
+        })
+    };
+}
+
 pub(crate) const COMMANDS: &[Binding] = &[
     ("xack", Handler::Data(pending::xack)),
-    ("xackdel", Handler::Data(delete::xackdel)),
-    ("xadd", Handler::Data(add::xadd)),
-    ("xautoclaim", Handler::Data(claim::xautoclaim)),
+    ("xackdel", not_for_feeds!(1, delete::xackdel)),
+    ("xadd", not_for_feeds!(1, add::xadd)),
+    ("xautoclaim", not_for_feeds!(1, claim::xautoclaim)),
     ("xcfgset", Handler::Data(producers::xcfgset)),
-    ("xclaim", Handler::Data(claim::xclaim)),
-    ("xdel", Handler::Data(delete::xdel)),
-    ("xdelex", Handler::Data(delete::xdelex)),
+    ("xclaim", not_for_feeds!(1, claim::xclaim)),
+    ("xdel", not_for_feeds!(1, delete::xdel)),
+    ("xdelex", not_for_feeds!(1, delete::xdelex)),
     ("xgroup|create", Handler::Data(group::create)),
     ("xgroup|createconsumer", Handler::Data(group::create_consumer)),
     ("xgroup|delconsumer", Handler::Data(group::delete_consumer)),
     ("xgroup|destroy", Handler::Data(group::destroy)),
     ("xgroup|setid", Handler::Data(group::set_id)),
     ("xidmprecord", Handler::Data(producers::xidmprecord)),
-    ("xinfo|consumers", Handler::Data(info::consumers)),
+    ("xinfo|consumers", not_for_feeds!(2, info::consumers)),
     ("xinfo|groups", Handler::Data(info::groups)),
-    ("xinfo|stream", Handler::Data(info::stream)),
-    ("xlen", Handler::Data(xlen)),
-    ("xnack", Handler::Data(release::xnack)),
-    ("xpending", Handler::Data(pending::xpending)),
-    ("xrange", Handler::Data(xrange)),
+    ("xinfo|stream", not_for_feeds!(2, info::stream)),
+    ("xlen", not_for_feeds!(1, xlen)),
+    ("xnack", not_for_feeds!(1, release::xnack)),
+    ("xpending", not_for_feeds!(1, pending::xpending)),
+    ("xrange", not_for_feeds!(1, xrange)),
     ("xread", Handler::Data(read::xread)),
     ("xreadgroup", Handler::Data(read::xreadgroup)),
-    ("xrevrange", Handler::Data(xrevrange)),
-    ("xsetid", Handler::Data(xsetid)),
-    ("xtrim", Handler::Data(add::xtrim)),
+    ("xrevrange", not_for_feeds!(1, xrevrange)),
+    ("xsetid", not_for_feeds!(1, xsetid)),
+    ("xtrim", not_for_feeds!(1, add::xtrim)),
 ];
 
 /// An ID as a bulk string.

@@ -430,12 +430,9 @@ fn add(cx: &mut CommandContext<'_>, key: &[u8], delta: i64) -> CmdResult {
         None => 0,
         Some(string) => string.integer().ok_or(ErrorReply::NOT_AN_INTEGER)?,
     };
-    if old.checked_add(delta).is_none() {
-        return Err(OVERFLOW.into());
-    }
-    let new = cx.keys.apply(Effect::IncrBy { key, delta })?;
+    let new = cx.keys.add_integer(key, delta, old.checked_add(delta).ok_or(OVERFLOW)?)?;
     cx.keys.notify(Class::String, "incrby", key);
-    cx.reply.integer(new.0);
+    cx.reply.integer(new);
     Ok(())
 }
 

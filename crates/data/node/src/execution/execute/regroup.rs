@@ -125,7 +125,12 @@ impl ExecutionContext<'_> {
         let added = &mut self.node.participant.unordered_bytes;
         *added = is_forming.then_some(added.filter(|_| range.start > 0).unwrap_or(0));
         let shard_of = |slot| Some(sharding.routes().shard_of(slot)?.shard);
-        self.keys.export_round(&mut self.node.participant.round_parts, (groups, range), shard_of)
+        let parts = &mut self.node.participant.round_parts;
+        let mut dumps = self.keys.export_round(parts, (groups, range), shard_of)?;
+        let others = sharding.routes().shards.iter().filter(|it| !it.slots.is_empty());
+        let others = others.map(|it| it.shard).filter(|shard| *shard != sharding.owner().shard);
+        self.keys.add_stamp(&mut dumps, others);
+        Ok(dumps)
     }
 
     fn import(&mut self, dump: &[u8]) -> Result<(), Failure> {

@@ -47,6 +47,9 @@ impl Executor {
         self.node.draw_cut(&mut self.keys);
         scrub::rounds::poll(&self.node.env, self.node.replication.as_deref(), &mut self.keys);
         self.node.top_keys.poll(&self.node.env, &self.keys);
+        if !self.node.feeds.is_idle(&self.keys) {
+            self.node.tend_feeds(&mut self.keys, monotonic_clock());
+        }
         self.answer_waiting();
         let patience = self.patience_of_parts(now);
         self.parts_due = now.plus_ms(patience.min(FAR_DEADLINE).as_millis() as u64);
@@ -70,6 +73,7 @@ impl Executor {
         if !node.front.blocking.quorums().is_empty() {
             patience = patience.min(DISK_PATIENCE);
         }
+        patience = patience.min(node.feeds.patience(&self.keys, now));
         patience.min(node.moves.patience()).min(node.regions.patience())
     }
 

@@ -176,10 +176,22 @@ fn a_log_of_another_history_is_refused() {
         Directory::open(directory.path(), OWNER).unwrap().start(Options::default()).unwrap();
     log.begin_mastership(Epoch(1)).unwrap();
     let effect = Effect::IncrBy { key: b"n", delta: 1 };
-    log.append(wire::record::Flags::NONE, 0, base::UnixMs(1), |out| {
-        Effect::SetString { key: b"n", value: b"text", expiry: Expiry::Clear }.encode(out);
-    });
-    log.append(wire::record::Flags::NONE, 0, base::UnixMs(1), |out| effect.encode(out));
+    log.append(
+        wire::record::Flags::NONE,
+        0,
+        base::UnixMs(1),
+        wire::record::Label::default(),
+        |out| {
+            Effect::SetString { key: b"n", value: b"text", expiry: Expiry::Clear }.encode(out);
+        },
+    );
+    log.append(
+        wire::record::Flags::NONE,
+        0,
+        base::UnixMs(1),
+        wire::record::Label::default(),
+        |out| effect.encode(out),
+    );
     log.commit();
     log.stop().unwrap();
     let error = restore(directory.path()).unwrap_err();

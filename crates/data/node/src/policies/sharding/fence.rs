@@ -49,6 +49,11 @@ impl Sharding {
             fenced.map(|fenced| self.slots.iter().filter(|slot| !fenced.contains(*slot)).collect());
     }
 
+    /// The slots of this shard that are not about to be another shard's.
+    pub(crate) fn open_slots(&self) -> &SlotSet {
+        self.open.as_ref().unwrap_or(&self.slots)
+    }
+
     /// Whether a slot of this shard is about to be another one's.
     pub(crate) fn is_fenced(&self, slot: Slot) -> bool {
         self.slots.contains(slot) && self.open.as_ref().is_some_and(|open| !open.contains(slot))

@@ -12,7 +12,7 @@ use image::decode;
 use store::{Access, Thresholds};
 use wire::effect::{Effect, Expiry};
 use wire::rdb::load::{Entry, Event, Reader, Value};
-use wire::record::{self, Flags, Head, Origin};
+use wire::record::{self, Flags, Head, Label};
 use wire::shebang::LibraryHeader;
 
 use super::give::SendError;
@@ -54,7 +54,7 @@ impl Extract {
             opid: OpId::new(position.opid).unwrap_or(OpId::FIRST),
             epoch: position.epoch,
             time: access.now,
-            origin: Origin::default(),
+            label: Label::default(),
             flags: Flags::NONE,
             db: 0,
         };

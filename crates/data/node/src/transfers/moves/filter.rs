@@ -68,6 +68,7 @@ pub(super) fn pass(
             | Effect::Owns { .. }
             | Effect::Cut { .. }
             | Effect::Transaction { .. }
+            | Effect::Tick
             | Effect::Note { .. } => {}
             _ => out.extend_from_slice(found),
         }
@@ -92,7 +93,7 @@ pub(super) fn put(out: &mut Vec<u8>, head: &Head, effect: &Effect<'_>) {
 #[cfg(test)]
 mod tests {
     use base::{Epoch, OpId, UnixMs};
-    use wire::record::{Flags, Origin, Record};
+    use wire::record::{Flags, Label, Record};
 
     use super::*;
 
@@ -103,7 +104,7 @@ mod tests {
                 opid: OpId::new(opid).unwrap(),
                 epoch: Epoch(3),
                 time: UnixMs(7),
-                origin: Origin::default(),
+                label: Label::default(),
                 flags: Flags::NONE,
                 db: 2,
             };

@@ -30,7 +30,7 @@ use store::{Access, Thresholds};
 use wire::effect::Effect;
 use wire::frame::Frame;
 use wire::rdb::RdbError;
-use wire::record::{Flags, Head, Origin};
+use wire::record::{Flags, Head, Label, Stamp};
 use wire::resp::reply::ErrorReply;
 
 use super::Moves;
@@ -82,6 +82,8 @@ pub(super) struct Fence {
     pub(super) op: u64,
     /// Keys of the slots at that op.
     pub(super) keys: u64,
+    /// The stamp of that op. 0: the giving master is older than 0.6.0.
+    pub(super) stamp: Stamp,
 }
 
 /// How far the digests are that the taking master has asked for.
@@ -402,7 +404,12 @@ impl Sender {
     /// Says since which op commands on the slots are held; 0: they run. It comes before anything that reaches this op: from then on
     /// the slots may be the other shard's at any moment.
     fn tell_fence(&mut self, fence: Fence) -> Result<(), SendError> {
-        self.send(&Frame::Waiting { place: fence.op, eta_ms: 0, done: 0, total: fence.keys })
+        self.send(&Frame::Waiting {
+            place: fence.op,
+            eta_ms: 0,
+            done: fence.stamp.0,
+            total: fence.keys,
+        })
     }
 
     /// Sends the mark of a comparison when the stream stands at its op, and then the digests when they are there.
@@ -432,7 +439,7 @@ impl Sender {
             opid: OpId::new(position.opid).unwrap_or(OpId::FIRST),
             epoch: position.epoch,
             time: self.clock.at(monotonic_clock()),
-            origin: Origin::default(),
+            label: Label::default(),
             flags: Flags::NONE,
             db: 0,
         };
@@ -520,7 +527,7 @@ mod tests {
         for (op, mark, expect) in
             [(0, None, u64::MAX), (9, None, 9), (0, Some(5), 5), (9, Some(5), 5), (9, Some(12), 9)]
         {
-            assert_eq!(last_op(Fence { op, keys: 0 }, mark), expect, "{op} {mark:?}");
+            assert_eq!(last_op(Fence { op, ..Fence::default() }, mark), expect, "{op} {mark:?}");
         }
     }
 }

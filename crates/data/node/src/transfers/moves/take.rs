@@ -23,7 +23,7 @@ use base::routes::NodeRoute;
 use base::{Awake, NodeId, Position, ShardId, SlotSet, Tick, UnixMs};
 use replication::slots::{SlotsAnswer, SlotsEvent, SlotsLink, SlotsRequest, SlotsTarget};
 use wire::effect::{Effect, shifted};
-use wire::record::Record;
+use wire::record::{Record, Stamp};
 
 use super::MoveContext;
 use super::comparison::{Comparison, Verdict};
@@ -266,6 +266,9 @@ impl Take {
                     self.give_up(&why, now);
                 }
             } else if let Some(event) = self.link.as_ref().and_then(SlotsLink::try_next) {
+                if let SlotsEvent::Fenced { stamp: stamp @ Stamp(1..), .. } = event {
+                    keys.mark_handover(order.shard, stamp);
+                }
                 self.take_event(event, keys, cx.env.clock.peek(), now);
             }
         };
@@ -281,7 +284,7 @@ impl Take {
             Verdict::Again => self.hang_up(now),
             Verdict::Differs(why) => return self.lose(why),
         }
-        let Fence { op, keys: there } = self.fence;
+        let Fence { op, keys: there, .. } = self.fence;
         if there != 0 && self.position.opid == op && self.removal.is_none() {
             let here = keys.count_in(slots) as u64;
             if here != there {
@@ -365,7 +368,7 @@ impl Take {
                 }
                 (self.stage, self.position) = (Stage::Following, position);
             }
-            SlotsEvent::Fenced { op, keys } => self.fence = Fence { op, keys },
+            SlotsEvent::Fenced { op, keys, stamp } => self.fence = Fence { op, keys, stamp },
             SlotsEvent::Down { why } if self.is_following() => {
                 self.hang_up(now);
                 self.note(&why);
@@ -540,7 +543,7 @@ mod tests {
     use base::{Epoch, OpId};
     use store::{Graveyard, Rng, Store};
     use wire::effect::Expiry;
-    use wire::record::{self, Flags, Head, Origin};
+    use wire::record::{self, Flags, Head, Label};
 
     use super::*;
 
@@ -548,8 +551,8 @@ mod tests {
         let mut records = Vec::new();
         for ((db, effect), opid) in effects.iter().zip(1..) {
             let (opid, epoch) = (OpId::new(opid).unwrap(), Epoch(1));
-            let (time, origin, flags) = (UnixMs(1), Origin::default(), Flags::NONE);
-            let head = Head { opid, epoch, time, origin, flags, db: *db };
+            let (time, label, flags) = (UnixMs(1), Label::default(), Flags::NONE);
+            let head = Head { opid, epoch, time, label, flags, db: *db };
             let start = record::open(&mut records, &head);
             effect.encode(&mut records);
             record::close(&mut records, start);
@@ -668,7 +671,7 @@ mod tests {
         let mut take = following(&keys, 0);
         let (answer, between) = (SlotsAnswer::Continue, (Instant::now(), Instant::now()));
         for event in [
-            SlotsEvent::Fenced { op: 9, keys: 0 },
+            SlotsEvent::Fenced { op: 9, keys: 0, stamp: Stamp(1) },
             SlotsEvent::Down { why: "cut".to_owned() },
             SlotsEvent::Answer { answer, between, lacks_digests: false },
         ] {
@@ -676,7 +679,12 @@ mod tests {
         }
         take.give_up("SWAPDB has come to one of two shards", now);
         assert!(take.is_fenced());
-        take.take_event(SlotsEvent::Fenced { op: 0, keys: 0 }, &keys, UnixMs(1), now);
+        take.take_event(
+            SlotsEvent::Fenced { op: 0, keys: 0, stamp: Stamp(0) },
+            &keys,
+            UnixMs(1),
+            now,
+        );
         assert!(!take.is_fenced());
     }
 
@@ -684,7 +692,7 @@ mod tests {
     fn nothing_after_the_fence_is_applied() {
         let mut keys = keyspace();
         let mut take = following(&keys, 0);
-        take.fence = Fence { op: 1, keys: 1 };
+        take.fence = Fence { op: 1, keys: 1, ..Fence::default() };
         apply(&mut take, &mut keys, &[(0, set(b"a", 9)), (0, Effect::Delete { key: b"a" })]);
         assert_eq!((keys.store().len(), take.position.opid), (1, 1));
     }
@@ -694,7 +702,7 @@ mod tests {
         for (there, stage, op) in [(1, "following", 1), (2, "lost", 0)] {
             let (mut keys, now) = (keyspace(), Tick(0).plus_ms(1000));
             let mut take = following(&keys, 0);
-            (take.fence, take.held) = (Fence { op: 1, keys: there }, (1, 1));
+            (take.fence, take.held) = (Fence { op: 1, keys: there, ..Fence::default() }, (1, 1));
             apply(&mut take, &mut keys, &[(0, set(b"a", 9))]);
             take.compare(&keys, &SlotSet::all(), now);
             assert_eq!((take.stage(), take.op(now, |_| true)), (stage, op));

@@ -11,7 +11,7 @@ use wire::effect::{Effect, Expiry};
 use wire::resp::reply::ErrorReply;
 use wire::varint::take_bytes;
 
-use super::{Regions, copy, id_of, is_held, member_of, own_slots};
+use super::{Regions, copy, id_of, member_of, own_slots};
 use crate::basics::clock::monotonic_clock;
 use crate::basics::stats::Stats;
 use crate::context::definitions;
@@ -166,11 +166,8 @@ fn outlet(
     position: u64,
 ) -> Outlet {
     let place = global.place_before(Stamp::from_bits(position));
-    let (mut held, mut above) = (0, keys.log().map_or(0, binlog::Appender::written) + 1);
-    while above - held > 1 {
-        let middle = held + (above - held) / 2;
-        *if is_held(keys, role, middle) { &mut held } else { &mut above } = middle;
-    }
+    let written = keys.log().map_or(0, binlog::Appender::written);
+    let held = keys.newest_held(written, |op| role.is_held_by_set(op));
     let marked = match origin == id_of(global.shard.member()) {
         true => global.newest_mark().stamp,
         false => positions(global, origin).map(|(_, stamp)| stamp).max().unwrap_or_default(),

@@ -251,10 +251,7 @@ impl Keyspace {
     /// Applies and logs an effect, without undo data, counters or events.
     fn apply_hidden(&mut self, db: u16, effect: &Effect<'_>) {
         self.store.apply(db, effect).expect("the caller has found the key");
-        let time = self.log_time();
-        if let Some(log) = &mut self.log {
-            log.append(Flags::NONE, db, time, |out| effect.encode(out));
-        }
+        self.log_internal(db, self.log_time(), effect);
     }
 
     /// Applies one effect of the undo data.

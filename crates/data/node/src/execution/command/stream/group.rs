@@ -7,7 +7,7 @@ use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 use wire::stream::StreamId;
 
-use super::ids;
+use super::{feed, ids};
 use crate::data::keyspace::Class;
 use crate::execution::command::{Args, CmdResult, CommandContext, Stop, wrong_form};
 
@@ -83,6 +83,9 @@ pub(super) fn shown_consumer_count(group: &Group) -> usize {
 pub(super) fn create(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group) = (args.key(2), args.key(3));
     let options = Options::parse(args, true)?;
+    if let Some(feed) = feed::of_key(cx.keys, key) {
+        return feed::set_group(cx, args, &feed, true);
+    }
     let stream = match options.creates_stream {
         true => cx.keys.peek_stream(key)?,
         false => Some(find(cx, key)?),
@@ -114,6 +117,9 @@ pub(super) fn create(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
 pub(super) fn set_id(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group) = (args.key(2), args.key(3));
     let options = Options::parse(args, false)?;
+    if let Some(feed) = feed::of_key(cx.keys, key) {
+        return feed::set_group(cx, args, &feed, false);
+    }
     let stream = find(cx, key)?;
     let position = find_group(stream, key, group)?.last_id;
     if args.len() > 7 {
@@ -164,6 +170,9 @@ pub(super) fn create_consumer(cx: &mut CommandContext<'_>, args: &Args<'_>) -> C
 /// `XGROUP DELCONSUMER key group consumer`
 pub(super) fn delete_consumer(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group, consumer) = (args.key(2), args.key(3), args.key(4));
+    if let Some(feed) = feed::of_key(cx.keys, key) {
+        return feed::delete_consumer(cx, args, &feed);
+    }
     let found = find_group(find(cx, key)?, key, group)?.consumer(consumer);
     if found.is_none_or(Consumer::is_placeholder) {
         cx.reply.integer(0);

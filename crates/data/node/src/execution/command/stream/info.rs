@@ -215,6 +215,10 @@ fn put_full_consumer(
 
 /// `XINFO GROUPS key`
 pub(super) fn groups(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
+    if let Some(feed) = super::feed::of_key(cx.keys, args.key(2)) {
+        super::feed::list_groups(cx, &feed);
+        return Ok(());
+    }
     find(cx, args.key(2))?;
     let Some(stream) = cx.keys.view_stream(args.key(2))? else { return Ok(()) };
     let reply = &mut cx.reply;

@@ -7,12 +7,15 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 use wire::stream::StreamId;
 
 use super::group::shown_consumers;
-use super::{ids, put_counted, put_id};
+use super::{feed, ids, put_counted, put_id};
 use crate::execution::command::{Args, CmdResult, CommandContext, Stop};
 
 /// `XACK key group id ...`
 pub(super) fn xack(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group) = (args.key(1), args.key(2));
+    if let Some(feed) = feed::of_key(cx.keys, key) {
+        return feed::acknowledge(cx, args, &feed);
+    }
     let stream = cx.keys.read_stream(key)?;
     let Some(found) = stream.and_then(|stream| stream.group(group)) else {
         cx.reply.integer(0);

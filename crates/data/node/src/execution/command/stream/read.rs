@@ -18,7 +18,9 @@ use wire::stream::{IdText, StreamId};
 
 use super::claim::{give, once_more};
 use super::delete::acknowledge;
-use super::{ids, put_counted, put_entries, put_entry, put_header, put_id, put_id_and_fields};
+use super::{
+    feed, ids, put_counted, put_entries, put_entry, put_header, put_id, put_id_and_fields,
+};
 use crate::data::keyspace::{Class, Keyspace, try_in_parts};
 use crate::execution::command::replication::timeout_ms;
 use crate::execution::command::{
@@ -30,18 +32,18 @@ const NEW: StreamId = StreamId::MAX;
 
 /// Arguments of both commands.
 #[derive(Default)]
-struct Read<'a> {
+pub(super) struct Read<'a> {
     /// Entries of each stream; `None`: all.
-    count: Option<usize>,
+    pub(super) count: Option<usize>,
     /// `BLOCK`, with the deadline.
-    blocks: Option<Option<UnixMs>>,
-    group: Option<(&'a [u8], &'a [u8])>,
-    is_noack: bool,
+    pub(super) blocks: Option<Option<UnixMs>>,
+    pub(super) group: Option<(&'a [u8], &'a [u8])>,
+    pub(super) is_noack: bool,
     /// `CLAIM`: pending entries that are idle this long are delivered too.
-    claim_idle_ms: Option<u64>,
-    keys: Vec<&'a [u8]>,
+    pub(super) claim_idle_ms: Option<u64>,
+    pub(super) keys: Vec<&'a [u8]>,
     /// The argument of the first ID.
-    ids_at: usize,
+    pub(super) ids_at: usize,
 }
 
 impl<'a> Read<'a> {
@@ -99,6 +101,10 @@ impl<'a> Read<'a> {
         self.keys = args.iter_from(at).take(count / 2).collect();
         self.ids_at = at + count / 2;
         Ok(())
+    }
+
+    fn has_feed(&self, keys: &Keyspace) -> bool {
+        self.keys.iter().any(|key| keys.feeds.all.of_key(key).is_some())
     }
 
     /// Nothing to read: waits if the client wants to.
@@ -173,6 +179,9 @@ impl Served {
 /// `XREAD [COUNT count] [BLOCK ms] STREAMS key ... id ...`
 pub(super) fn xread(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let read = Read::parse(args, false, cx.keys.now())?;
+    if read.has_feed(cx.keys) {
+        return feed::read(cx, args, &read);
+    }
     let mut from = Vec::with_capacity(read.keys.len());
     let mut again = None;
     for (at, key) in (read.ids_at..).zip(&read.keys) {
@@ -219,6 +228,9 @@ fn has_behind(stream: &Stream, id: StreamId) -> bool {
 /// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK ms] [CLAIM ms] [NOACK] STREAMS key ... id ...`
 pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let read = Read::parse(args, true, cx.keys.now())?;
+    if read.has_feed(cx.keys) {
+        return feed::read(cx, args, &read);
+    }
     let (group, consumer) = read.group.expect("parsed for this command");
     let mut from = Vec::with_capacity(read.keys.len());
     for (at, key) in (read.ids_at..).zip(&read.keys) {

@@ -4,7 +4,6 @@ use base::UnixMs;
 use base::extended::Extended;
 use base::number::parse_i64;
 use store::StringRef;
-use wire::effect::Effect;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::{add_float, delete};
@@ -188,10 +187,10 @@ impl Number for i64 {
         self.checked_sub(other)
     }
 
-    fn store(keys: &mut Keyspace, key: &[u8], delta: i64, _: i64) -> Result<i64, Stop> {
-        let new = keys.apply(Effect::IncrBy { key, delta })?;
+    fn store(keys: &mut Keyspace, key: &[u8], delta: i64, sum: i64) -> Result<i64, Stop> {
+        let new = keys.add_integer(key, delta, sum)?;
         keys.notify(Class::String, "incrby", key);
-        Ok(new.0)
+        Ok(new)
     }
 
     fn reply(self, reply: &mut ReplyWriter<'_>) {

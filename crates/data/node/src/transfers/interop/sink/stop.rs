@@ -9,7 +9,7 @@ use wire::resp::reply::ErrorReply;
 
 use super::{Phase, Sink};
 use crate::basics::clock::monotonic_clock;
-use crate::data::keyspace::TOO_LARGE;
+use crate::data::keyspace::parts::TOO_LARGE;
 use crate::persistence::parts::Surroundings;
 use crate::transfers::interop::follower::Follower;
 

@@ -1,4 +1,4 @@
-//! The threads for the long steps of queries. A thread starts when all others are busy, and reads no store.
+//! A few threads for the long steps of queries and feeds. A thread starts when all others are busy, and reads no store.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -9,7 +9,7 @@ use net::Wake;
 use search::IsOver;
 
 /// Several threads let a short step pass a long step.
-pub(super) const THREADS_MAX: usize = 4;
+pub(crate) const THREADS_MAX: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -32,6 +32,7 @@ impl Threads {
     /// `work` has released its index before the result can be taken, unless the result holds that index.
     pub(crate) fn start<T: Send + 'static>(
         &mut self,
+        name: &str,
         wake: Wake,
         work: impl FnOnce(IsOver<'_>) -> T + Send + 'static,
     ) -> io::Result<Task<T>> {
@@ -39,7 +40,7 @@ impl Threads {
         if self.count < THREADS_MAX && self.unfinished.load(Ordering::Relaxed) >= self.count {
             let jobs = jobs.clone();
             let run = move || jobs.into_iter().for_each(|job| job());
-            thread::Builder::new().name("search".to_owned()).spawn(run)?;
+            thread::Builder::new().name(name.to_owned()).spawn(run)?;
             self.count += 1;
         }
         let (sender, result) = crossbeam_channel::bounded(1);
