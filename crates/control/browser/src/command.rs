@@ -16,6 +16,7 @@ use base::text::size;
 use base::{ShardId, Slot};
 use catalog::routing::{ACROSS_SHARDS, Routing, SearchRound, routing};
 use catalog::{Args, COMMANDS, Category, CommandSpec, Flag, Syntax, block_at, wait_ms};
+use protocol::feeds::KEY_PREFIX;
 use wire::resp::request::Span;
 use wire::resp::response::Response;
 
@@ -38,6 +39,8 @@ const SPLIT_KEYS_MAX: usize = 1000;
 const VALUE_BYTES_MAX: u64 = 32 << 20;
 /// How long a write waits for the in-sync replicas (ms), so that the next read from a replica shows the write.
 const FOLLOW_MS: &[u8] = b"200";
+/// The largest reply to a read of a change feed, in bytes. An entry holds a whole value, and cannot be read in parts.
+const FEED_REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// A command with its entry in the catalog.
 #[derive(Clone, Debug)]
@@ -101,10 +104,21 @@ impl TypedCommand {
     /// Whether the command may change something, and so belongs in the audit log.
     pub fn is_change(&self) -> bool {
         match right(self.spec) {
+            // A consumer sends these commands all the time, and they would displace the other entries.
+            _ if self.reads_feed() => false,
             Right::Since(role) => role > PersonRole::Viewer,
             Right::Confirmed(_) => true,
             // The command was not executed, and may contain a password.
             Right::Nobody(_) => false,
+        }
+    }
+
+    /// Whether the command reads or acknowledges entries of change feeds, and has no other key.
+    fn reads_feed(&self) -> bool {
+        let is_feed = |at: &usize| self.words[*at].starts_with(KEY_PREFIX.as_bytes());
+        matches!(self.spec.name, "xread" | "xreadgroup" | "xack") && {
+            let keys = self.keys();
+            !keys.is_empty() && keys.iter().all(is_feed)
         }
     }
 
@@ -163,9 +177,9 @@ impl TypedCommand {
     }
 
     fn access(&self) -> Access {
-        // Replicas do not know how the keys of their master are used.
+        // Replicas do not know how the keys of their master are used, and serve no feeds.
         let is_about_use = matches!(self.spec.name, "object|freq" | "object|idletime" | "touch");
-        match self.spec.has(Flag::Readonly) && !is_about_use {
+        match self.spec.has(Flag::Readonly) && !is_about_use && !self.reads_feed() {
             true => Access::Read,
             false => Access::Write,
         }
@@ -375,15 +389,18 @@ async fn send_to_shard(
     mut batch: Batch,
 ) -> Result<NodeReplies, ApiError> {
     let access = typed.access();
-    if access == Access::Write && typed.may_write() {
+    if access == Access::Write && typed.may_write() && !typed.reads_feed() {
         let count =
             client.browser.with(|state, _, _| followers(state, &client.instance, selector))?;
         if count > 0 {
             batch.add(&[b"WAIT", count.to_string().as_bytes(), FOLLOW_MS]);
         }
     }
-    let options =
+    let mut options =
         SendOptions { answer: ANSWER, is_typed: true, ..SendOptions::new(typed.db, access) };
+    if typed.reads_feed() {
+        options.bytes_max = FEED_REPLY_BYTES_MAX;
+    }
     client.send(selector, options, &batch).await
 }
 
@@ -487,6 +504,21 @@ mod tests {
         assert_eq!(typed("SCAN 0").unwrap().named_slot(), Slot::new(0));
         assert_eq!(typed("CLUSTER COUNTKEYSINSLOT 7").unwrap().named_slot(), Slot::new(7));
         assert_eq!(typed("INFO").unwrap().named_slot(), None);
+    }
+
+    #[test]
+    fn reads_of_feeds_go_to_the_master_and_stay_out_of_the_audit_log() {
+        for (line, access, is_change) in [
+            ("XREAD STREAMS pollux:feed:a 0", Access::Write, false),
+            ("XREADGROUP GROUP g c STREAMS pollux:feed:a >", Access::Write, false),
+            ("XACK pollux:feed:a g 1-0", Access::Write, false),
+            ("XGROUP DESTROY pollux:feed:a g", Access::Write, true),
+            ("XREADGROUP GROUP g c STREAMS pollux:feed:a jobs > >", Access::Write, true),
+            ("XREAD STREAMS jobs 0", Access::Read, false),
+        ] {
+            let typed = typed(line).unwrap();
+            assert_eq!((typed.access(), typed.is_change()), (access, is_change), "{line}");
+        }
     }
 
     #[test]

@@ -12,9 +12,9 @@ use protocol::parameters::{CROSS_SLOT_TRANSACTIONS, KEEP_TOGETHER};
 use crate::edition::model::Conversion;
 use crate::state::{Instance, Rejected, State};
 use Feature::{
-    AutoGroups, Autoscaling, Backup, BackupPolicy, Cache, EditionChange, Import, KeyGroups,
-    Loading, Migration, NoDisk, Regions, ReplicaReads, RestoreInPlace, Scaling, Transactions,
-    Upgrade,
+    AutoGroups, Autoscaling, Backup, BackupPolicy, Cache, EditionChange, Feeds, Import, KeyGroups,
+    Loading, Migration, NoDisk, Regions, ReplicaReads, RestoreInPlace, Scaling, Shrinking,
+    Transactions, Upgrade,
 };
 use Rule::{Disables, Excludes, Refuses, Works};
 
@@ -35,6 +35,8 @@ pub enum Feature {
     /// Another instance loads restored data, and will replace this instance.
     RestoreInPlace,
     Scaling,
+    /// A scaling that removes shards. The rules of `Scaling` apply, too.
+    Shrinking,
     EditionChange,
     Upgrade,
     Autoscaling,
@@ -43,6 +45,7 @@ pub enum Feature {
     BackupPolicy,
     /// One backup is being made.
     Backup,
+    Feeds,
 }
 
 /// How the first feature of a row acts on the second.
@@ -67,6 +70,11 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (NoDisk, Excludes, Regions, "a region keeps its log on disk until all other regions have it"),
     (NoDisk, Excludes, Migration, "a restart could lose keys that count as copied"),
     (NoDisk, Excludes, Import, "the data is stored on disk before it is loaded"),
+    (Feeds, Excludes, Regions, "a feed cannot show how the writes of other regions are merged"),
+    (Feeds, Excludes, Migration, "a feed cannot tell copied keys from the writes of clients"),
+    (Feeds, Excludes, Import, "the other server may replace all data, and a feed would not show that"),
+    (Feeds, Excludes, NoDisk, "a feed is read from the log on disk"),
+    (Feeds, Excludes, Shrinking, "the log of a removed shard is not read yet"),
     (NoDisk, Refuses, Backup, "backups are made of the files of a node"),
     (Migration, Refuses, KeyGroups, "keys must stay in their shards while they are copied"),
     (Scaling, Refuses, Regions, "each slot must stay in its shard while it becomes global"),
@@ -98,10 +106,12 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (Import, Works, Autoscaling, "autoscaling waits for the cutover"),
     (Migration, Works, Autoscaling, "the instance grows, and does not shrink"),
     (Upgrade, Works, Autoscaling, "autoscaling waits while processes restart"),
+    (Feeds, Works, Autoscaling, "the instance grows, and does not shrink"),
+    (Feeds, Works, RestoreInPlace, "each feed begins again, and its readers must copy the data again. Restored shards are not removed"),
 ];
 
 impl Feature {
-    pub const ALL: [Feature; 17] = [
+    pub const ALL: [Feature; 19] = [
         Regions,
         Transactions,
         KeyGroups,
@@ -113,12 +123,14 @@ impl Feature {
         Loading,
         RestoreInPlace,
         Scaling,
+        Shrinking,
         EditionChange,
         Upgrade,
         Autoscaling,
         NoDisk,
         BackupPolicy,
         Backup,
+        Feeds,
     ];
 
     pub fn name(self) -> &'static str {
@@ -134,12 +146,14 @@ impl Feature {
             Loading => "the load of a restored instance",
             RestoreInPlace => "a restore in place",
             Scaling => "a scaling of shards",
+            Shrinking => "a scaling that removes shards",
             EditionChange => "a change of edition",
             Upgrade => "an upgrade",
             Autoscaling => "autoscaling",
             NoDisk => "`--no-disk`",
             BackupPolicy => "the backup policy",
             Backup => "a backup",
+            Feeds => "a change feed",
         }
     }
 
@@ -169,6 +183,9 @@ impl State {
             Loading => self.is_restoring(instance) || self.replacing.contains_key(name),
             RestoreInPlace => self.replacing.values().any(|replaced| replaced == name),
             Scaling => self.scalings.contains_key(name),
+            Shrinking => {
+                self.scalings.get(name).is_some_and(|it| it.parts.len() < instance.shards.len())
+            }
             EditionChange => {
                 self.conversions.get(name).is_some_and(|it| *it != Conversion::HadProxies)
             }
@@ -177,6 +194,7 @@ impl State {
             NoDisk => !instance.has_disk(),
             BackupPolicy => self.backups.get(name).is_none_or(|it| it.policy.is_on()),
             Backup => self.backups.get(name).is_some_and(|it| it.ordered.is_some()),
+            Feeds => !instance.feeds().is_empty(),
         }
     }
 
@@ -193,6 +211,18 @@ impl State {
             }
         }
         Ok(())
+    }
+
+    /// Refuses a number of shards that a present feature of the instance excludes.
+    pub(crate) fn check_may_shrink(
+        &self,
+        instance: &Instance,
+        shards: usize,
+    ) -> Result<(), Rejected> {
+        match shards < instance.shards.len() {
+            true => self.check_may_begin(instance, Shrinking),
+            false => Ok(()),
+        }
     }
 
     /// One warning for each feature that is on and has no effect.
@@ -251,6 +281,10 @@ impl State {
             NoDisk => ("has no disk".to_owned(), run(format!("instance set {name} --disk"))),
             Backup => ("is being backed up".to_owned(), wait),
             Scaling => ("is being scaled".to_owned(), wait),
+            Shrinking => ("is being scaled to fewer shards".to_owned(), wait),
+            Feeds => {
+                ("has a change feed".to_owned(), run(format!("feed delete FEED --instance {name}")))
+            }
             EditionChange => ("is changing its edition".to_owned(), wait),
             Upgrade => ("is being upgraded".to_owned(), run("upgrade finish".to_owned())),
         }

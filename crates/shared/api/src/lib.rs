@@ -26,6 +26,7 @@ mod drill;
 mod endpoint;
 mod error;
 mod event;
+mod feed;
 mod global;
 mod health;
 mod host;
@@ -89,6 +90,7 @@ pub use endpoint::{
 };
 pub use error::{ApiError, ErrorCode};
 pub use event::{Candidate, Cause, Event, EventKind, MoveRecord, PhaseTiming, Sample};
+pub use feed::{CreateFeed, FeedGroupStatus, FeedStatus};
 pub use global::{
     ChangeGlobal, ChannelStatus, CreateGlobal, GlobalConflict, GlobalHealth, GlobalInvite,
     GlobalStatus, GlobalToken, HealthConditions, JoinGlobal, KeyDifference, LeaveGlobal,

@@ -67,9 +67,12 @@ fn other_shards(name: &str, then: usize, now: usize) -> String {
 /// The warning of a dry run whose data has another number of shards than the instance.
 pub(super) fn foresee(runner: &Runner, then: usize) -> Option<String> {
     let (name, state) = (runner.name(), runner.controller.consensus.state());
-    let shards = state.instances.get(name)?.shards.len();
-    let now = state.scalings.get(name).map_or(shards, |scaling| scaling.parts.len());
+    let instance = state.instances.get(name)?;
+    let now = state.scalings.get(name).map_or(instance.shards.len(), |it| it.parts.len());
     let fact = other_shards(name, then, now);
+    if now < then && !instance.feeds().is_empty() {
+        return Some(format!("{fact}: it would keep {then}, because it has a change feed"));
+    }
     (now != then).then(|| format!("{fact}: it would be scaled to {now} afterwards"))
 }
 

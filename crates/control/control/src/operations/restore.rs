@@ -88,7 +88,7 @@ pub(super) async fn plan(
     };
     match &request.into {
         Destination::Keys(_) => {}
-        Destination::InPlace => restore.warnings.extend(overruled(runner)),
+        Destination::InPlace => restore.warnings.extend(consequences(runner)),
         Destination::New { name: new, .. } => {
             // With the ID in the policy, a host refuses another key in the key file.
             let named = StoreName::parse(store);
@@ -429,9 +429,11 @@ async fn finish(
     runner.done(Restored { instance, endpoint, at_ms, shards, bytes, warnings }).await
 }
 
-/// The warning that other regions will replace the data of a restore in place.
-pub(super) fn overruled(runner: &Runner) -> Option<String> {
-    restores::warning(&runner.controller.consensus.state(), runner.name())
+/// The warnings of a restore in place: other regions will replace the data, and change feeds begin again.
+pub(super) fn consequences(runner: &Runner) -> Vec<String> {
+    let (state, name) = (runner.controller.consensus.state(), runner.name());
+    let of_feeds = planner::instances::feeds::restore_warning(&state, name);
+    restores::warning(&state, name).into_iter().chain(of_feeds).collect()
 }
 
 /// Warnings about shards whose restored data does not fit into `maxmemory`.

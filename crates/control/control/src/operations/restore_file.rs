@@ -32,8 +32,10 @@ pub(super) async fn check(runner: &Runner, request: &RestoreFile) -> Result<(), 
     let RestoreFile { source, at_ms, bytes, force, dry_run, .. } = request.clone();
     runner.check_recent("nothing was changed")?;
     let may_import = |state: &State| {
-        let instance = runner.instance(state)?;
-        state.check_may_begin(instance, Feature::Import).map_err(|it| conflict(it.to_string()))
+        let mut instance = runner.instance(state)?.clone();
+        // The instance that loads the file has no feeds, and the exchange lets the feeds begin again.
+        instance.params.remove(protocol::parameters::FEEDS);
+        state.check_may_begin(&instance, Feature::Import).map_err(|it| conflict(it.to_string()))
     };
     may_import(&controller.consensus.state())?;
     runner.until_workers_report().await?;
@@ -66,7 +68,7 @@ pub(super) async fn check(runner: &Runner, request: &RestoreFile) -> Result<(), 
     let findings =
         controller.with(|_, seen, _| fit::check_migration(&after, seen, (&new, true), added))?;
     let (mut warnings, shards) = (judge(findings, force)?, old.shards.len());
-    warnings.extend(restore::overruled(runner));
+    warnings.extend(restore::consequences(runner));
     if !survey.own_definitions.is_empty() {
         warnings.push(format!(
             "the file lacks these definitions, so {name} loses them: {}",

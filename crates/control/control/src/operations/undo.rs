@@ -12,7 +12,7 @@ use planner::restore::recovery::{Damage, stand_in};
 use planner::restore::recycle_bin::{ended, is_stopped};
 use planner::state::Command;
 
-use super::restore::{Loaded, check_not_replaced, home, overfull, overruled, until_served};
+use super::restore::{Loaded, check_not_replaced, consequences, home, overfull, until_served};
 use super::restore_plan::plan_up_to_writes;
 use super::restore_room::{self, Stored};
 use super::runner::{Runner, conflict};
@@ -108,7 +108,7 @@ pub(super) async fn start_former(runner: &Runner, result: &Restored) -> Result<(
         Loaded::Serves(endpoint) => {
             let mut warnings =
                 [result.warnings.clone(), overfull(&runner.controller, name)?].concat();
-            warnings.extend(overruled(runner));
+            warnings.extend(consequences(runner));
             runner.done(Restored { endpoint: Some(endpoint), warnings, ..result.clone() }).await
         }
         // This is the only copy of the data, so the instance is kept, and continues to start when the problem is gone.

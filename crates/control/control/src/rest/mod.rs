@@ -24,6 +24,7 @@ mod deleted;
 mod drills;
 mod failover;
 mod failure;
+mod feeds;
 mod forward;
 mod global;
 mod guard;

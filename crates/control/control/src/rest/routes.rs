@@ -5,15 +5,15 @@ use api::routes;
 use super::table::Table;
 use super::{
     access, advice, alarms, audit, backup, backups, browse, client_tls, console, deleted, drills,
-    failover, global, health, hosts, import, instances, join, logs, lost, metrics, migration,
-    openapi, operations, pages, raft, recovery, scale, servers, settings, sign_in, specs, takeover,
-    top_keys, trust, upgrade, users, zones,
+    failover, feeds, global, health, hosts, import, instances, join, logs, lost, metrics,
+    migration, openapi, operations, pages, raft, recovery, scale, servers, settings, sign_in,
+    specs, takeover, top_keys, trust, upgrade, users, zones,
 };
 
 pub(super) fn all() -> Table {
     let table = of_backups(of_cluster(of_instances(global::routes(Table::default()))));
     let table = access::routes(alarms::routes(metrics::routes(upgrade::routes(table))));
-    let table = migration::routes(table);
+    let table = feeds::routes(migration::routes(table));
     let table = browse::routes(audit::routes(sign_in::routes(users::routes(table))));
     of_processes(openapi::routes(console::routes(table)))
 }

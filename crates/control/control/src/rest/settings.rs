@@ -182,16 +182,30 @@ pub(super) async fn change(
     if request.set.is_empty() && request.unset.is_empty() && request.users.is_empty() {
         return Ok(None);
     }
-    for _ in 0..ATTEMPTS_MAX {
-        let Some(mut command) = plan(app, name, request)? else {
-            let revision = app.controller.consensus.state().revision;
-            return until_followed(app, name, revision, REPEAT_TIMEOUT).await;
-        };
-        if let (Command::ChangeSettings { what, .. }, Some(effect)) =
+    let with_effect = || {
+        let mut command = plan(app, name, request)?;
+        if let (Some(Command::ChangeSettings { what, .. }), Some(effect)) =
             (&mut command, effects.first())
         {
             what.push_str(&format!(" ({effect})"));
         }
+        Ok(command)
+    };
+    commit_planned(app, name, with_effect).await
+}
+
+/// Commits the change of settings that `plan` returns, and plans again if another change came first.
+/// Returns the warning of [`until_followed`].
+pub(super) async fn commit_planned(
+    app: &App,
+    name: &str,
+    plan: impl Fn() -> Result<Option<Command>, ApiError>,
+) -> Result<Option<String>, ApiError> {
+    for _ in 0..ATTEMPTS_MAX {
+        let Some(command) = plan()? else {
+            let revision = app.controller.consensus.state().revision;
+            return until_followed(app, name, revision, REPEAT_TIMEOUT).await;
+        };
         check_understood(&app.controller, &command, UPGRADE_HINT).await?;
         match app.controller.commit(&command).await {
             Ok(applied) => {

@@ -193,6 +193,20 @@ async fn reads_go_to_the_replica_and_writes_to_the_master() {
     world.server.stop().await;
 }
 
+#[tokio::test]
+async fn a_large_entry_of_a_feed_comes_whole_from_the_master() {
+    let says: Says = |command| match command.starts_with("XREAD ") {
+        true => bulk(&"x".repeat(2 << 20)),
+        false => well(command),
+    };
+    let mut world = World::start(says).await;
+    let words = ["XREAD", "STREAMS", "pollux:feed:a", "0"].map(|word| json!({"text": word}));
+    let (_, answer) = world.ask("command", Some(json!({"words": words}))).await;
+    assert_eq!(answer["reply"]["bulk"]["text"].as_str().map(str::len), Some(2 << 20));
+    assert_eq!(answer["node"], json!(world.roles().await.0.node));
+    world.server.stop().await;
+}
+
 /// What the release before this one says to a name that it takes for that of a node.
 fn outdated(_: &str) -> String {
     "-ERR invalid node\r\n".to_owned()

@@ -6,6 +6,7 @@ mod answers;
 mod browse;
 mod cluster_of_three;
 mod console;
+mod feeds;
 mod global;
 mod identity;
 mod metrics;

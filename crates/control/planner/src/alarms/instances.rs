@@ -1,9 +1,10 @@
 //! Signs of instances: who serves them, and who has their data.
 
 use api::{
-    Edition, Event, EventKind, InstanceStatus, NodePhase, NodeRole, NodeStatus, ProxyStatus,
-    ShardStatus, StateWord,
+    Edition, Event, EventKind, FeedGroupStatus, InstanceStatus, NodePhase, NodeRole, NodeStatus,
+    ProxyStatus, ShardStatus, StateWord,
 };
+use base::text::lasted;
 use base::{NodeId, ShardId};
 use protocol::message::SyncState;
 
@@ -13,6 +14,7 @@ use super::sign::Sign;
 use crate::backups::{self, Topic};
 use crate::hosts::exits::Ends;
 use crate::import::cutover;
+use crate::instances::feeds;
 use crate::mastership::failover;
 use crate::placement::proxies;
 use crate::status::service;
@@ -240,6 +242,38 @@ pub(super) fn migration_stalled(scene: &Scene<'_>) -> Vec<Sign> {
         let message =
             crate::migration::view::concern(&instance.name, instance.migration.as_ref()?)?;
         Some(Sign::of_instance(&instance.name, message))
+    };
+    scene.instances().filter_map(sign).collect()
+}
+
+/// The consumer groups of an instance, each with the name of its feed.
+fn feed_groups(scene: &Scene<'_>, name: &str) -> Vec<(String, FeedGroupStatus)> {
+    let Facts { desired, observed, now, at, .. } = *scene.facts;
+    let instance = desired.instances.get(name).into_iter();
+    let feeds = instance.flat_map(|instance| feeds::shown((desired, observed, now), instance, at));
+    feeds.flat_map(|feed| std::iter::repeat(feed.name).zip(feed.groups)).collect()
+}
+
+/// One sign for an instance, which names the group with the greatest lag.
+pub(super) fn feed_lags(scene: &Scene<'_>) -> Vec<Sign> {
+    let sign = |instance: &InstanceStatus| {
+        let groups = feed_groups(scene, &instance.name).into_iter();
+        let readable = groups.filter(|(_, group)| group.error.is_none());
+        let (feed, group) = readable.max_by_key(|(_, group)| group.lag_ms)?;
+        let seconds = group.lag_ms / 1000;
+        let message = format!("group {} of feed {feed} lags {}", group.name, lasted(seconds));
+        let sign = Sign::of_instance(&instance.name, message).with(seconds as f64);
+        scene.bound.is_near(sign.value).then_some(sign)
+    };
+    scene.instances().filter_map(sign).collect()
+}
+
+pub(super) fn feed_broken(scene: &Scene<'_>) -> Vec<Sign> {
+    let sign = |instance: &InstanceStatus| {
+        let message = feed_groups(scene, &instance.name).into_iter().find_map(|(feed, group)| {
+            Some(format!("group {} of feed {feed} cannot read on: {}", group.name, group.error?))
+        });
+        Some(Sign::of_instance(&instance.name, message?))
     };
     scene.instances().filter_map(sign).collect()
 }

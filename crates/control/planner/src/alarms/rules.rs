@@ -206,6 +206,27 @@ pub const RULES: &[Rule] = &[
         look: instances::migration_stalled,
         ..PLAIN
     },
+    Rule {
+        name: "feed-lags",
+        bound: Bound::AtLeast(600.0, "s"),
+        seconds: 5,
+        over_seconds: 60,
+        about: "a group of a change feed has not acknowledged a change that is {} old",
+        means: "The copy that the group keeps is out of date. The group loses its position when the log is no longer kept.",
+        advice: "`pollux feed list --instance NAME` shows the groups. Start their consumers, or remove a group with XGROUP DESTROY.",
+        look: instances::feed_lags,
+        ..PLAIN
+    },
+    Rule {
+        name: "feed-broken",
+        seconds: 5,
+        over_seconds: 60,
+        about: "a group of a change feed cannot read on",
+        means: "The consumers of the group get errors instead of changes.",
+        advice: "The message names the cause. After FEEDGAP, move the group to `$` with XGROUP SETID, and copy the data again.",
+        look: instances::feed_broken,
+        ..PLAIN
+    },
     // --- memory
     Rule {
         name: "memory-high",

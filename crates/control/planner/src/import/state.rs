@@ -24,7 +24,14 @@ impl State {
                 let Command::CreateInstance { name, .. } = instance.without_zones().0 else {
                     return Err(Rejected::Conflict("only an instance can have a source".into()));
                 };
-                if !self.new_instance(instance)?.has_disk() {
+                let new = self.new_instance(instance)?;
+                if self.uses(&new, Feature::Feeds) {
+                    let why = Feature::Feeds.refusal(Feature::Import).unwrap_or_default();
+                    return Err(Rejected::Conflict(format!(
+                        "an import excludes a change feed: {why}. Create the feed after the cutover"
+                    )));
+                }
+                if !new.has_disk() {
                     let why = Feature::NoDisk.refusal(Feature::Import).unwrap_or_default();
                     return Err(Rejected::Conflict(format!(
                         "an import needs a disk: {why}. Create {name} with a disk, and run \

@@ -4,6 +4,7 @@ pub mod advice;
 pub mod auto_groups;
 pub mod autoscaling;
 pub mod consequences;
+pub mod feeds;
 pub mod fit;
 pub mod key_groups;
 pub mod model;

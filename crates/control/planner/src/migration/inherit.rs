@@ -31,6 +31,8 @@ pub fn settings<'a>(
         let is_open =
             instance.params.get(row.name).is_none_or(is_unset) && check_change(row.name).is_ok();
         match check_value(row.name, value, None) {
+            // The feeds of another Pollux describe the log of that server.
+            _ if row.name == protocol::parameters::FEEDS => {}
             _ if !is_open || value == row.default || row.is_without_effect() => {}
             Ok(value) => _ = wanted.set.insert(row.name.to_owned(), value),
             Err(why) => survey.plan.warnings.push(format!("{name} is not taken over: {why}")),

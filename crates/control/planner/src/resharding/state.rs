@@ -112,6 +112,7 @@ impl State {
         if !SHARDS.contains(&wanted) || self.is_scaled_to(instance, shards) {
             return Err(Rejected::Conflict(format!("{name} cannot get {wanted} shards now")));
         }
+        self.check_may_shrink(instance, shards)?;
         let missing = shards.saturating_sub(before);
         let Some(seeds) = hash_seeds.get(..missing) else {
             return Err(Rejected::Conflict(format!("{name} needs {missing} more shards")));

@@ -36,6 +36,8 @@ pub fn commands(desired: &State, old: &Instance, load: FileLoad) -> Option<Vec<C
     // The old instance still listens at that port.
     params.remove("tls-port");
     params.remove("tls-required");
+    // A feed would exclude the copy. The exchange passes the feeds on.
+    params.remove(protocol::parameters::FEEDS);
     if force {
         params.remove("maxmemory");
     }

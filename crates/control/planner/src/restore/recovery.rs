@@ -135,6 +135,8 @@ pub fn restoration(desired: &State, joined: &Joined, wish: Wish<'_>) -> Restorat
     // It would be another one's as long as both are there.
     params.remove("tls-port");
     params.remove("tls-required");
+    // A new instance has no readers. In place, the exchange passes the feeds on.
+    params.remove(protocol::parameters::FEEDS);
     let is_cluster = edition == Edition::Cluster;
     let mut specs = desired.all_specs().into_iter();
     let spec = specs.find(|spec| Some(&spec.name) == described.spec.as_ref());

@@ -43,7 +43,8 @@ use base::{
     Durability, Epoch, InSyncSet, Incarnation, KeyGroups, NodeId, ProxyId, ShardId, Slot, SlotSet,
 };
 pub use command::{AdministrationChange, Applied, Command, Proposal, Rejected};
-use protocol::parameters::{KEEP_TOGETHER, KEEP_TOGETHER_AUTO, KEEP_TOGETHER_FOUND};
+use protocol::feeds::Feeds;
+use protocol::parameters::{FEEDS, KEEP_TOGETHER, KEEP_TOGETHER_AUTO, KEEP_TOGETHER_FOUND};
 use serde::{Deserialize, Serialize};
 pub use table::Table;
 #[cfg(debug_assertions)]
@@ -624,6 +625,10 @@ impl Instance {
             groups.add(group);
         }
         groups
+    }
+
+    pub fn feeds(&self) -> Feeds {
+        self.params.get(FEEDS).and_then(|text| text.parse().ok()).unwrap_or_default()
     }
 
     pub(crate) fn groups_in(&self, parameter: &str) -> KeyGroups {

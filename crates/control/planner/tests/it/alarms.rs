@@ -14,6 +14,7 @@
 //!   compared 3 1                           a comparison with region us found 3 differing keys, and repaired 1
 //!   migration 4000                         the migration beside node-1 has been interrupted for this long, ms
 //!   migration paused                       that migration is paused, and its process reports nothing
+//!   group 700                              node-1 reports a group of the feed `all` that lags this long, s; `group 700 gap`: with an error
 //! ```
 
 use std::fmt::Write as _;
@@ -35,6 +36,7 @@ use planner::operations::model::{Operation, Outcome, Phase};
 use planner::state::{AdministrationChange, Command, Mismatch, Proposal, State};
 use planner::status::health::report;
 use planner::status::status;
+use protocol::feeds::FeedGroup;
 use serde_json::{Value, json};
 
 use crate::world::World;
@@ -104,6 +106,18 @@ fn pause_migration(world: &mut World) {
     world.observed.nodes.get_mut(&NodeId(1)).expect("node-1").migration = None;
 }
 
+fn add_group(world: &mut World, seconds: &str, has_gap: bool) {
+    let lag_ms = 1000 * seconds.parse::<u64>().expect("seconds");
+    let seen = world.observed.nodes.get_mut(&NodeId(1)).expect("node-1");
+    seen.state.as_mut().expect("a state").feed_groups.push(FeedGroup {
+        feed: "all".into(),
+        name: format!("group-{seconds}"),
+        waiting_since: Some(UnixMs(AT.0 - lag_ms)),
+        error: has_gap.then(|| "FEEDGAP".into()),
+        ..FeedGroup::default()
+    });
+}
+
 fn two_regions() -> Value {
     let region = |name: &str| {
         json!({"name": name, "member": {"region": 0, "timeline": 1}, "state": "active", "gateways": [],
@@ -132,6 +146,7 @@ impl Scene {
             "global",
             "compared",
             "migration",
+            "group",
         ]
         .as_slice();
         let is_own = |line: &&str| line.split(' ').next().is_some_and(|word| own.contains(&word));
@@ -204,6 +219,9 @@ impl Scene {
             ["gap", ms] => self.gap = Some(Gap { until: AT, ms: ms.parse().expect("ms") }),
             ["migration", "paused"] => pause_migration(&mut self.world),
             ["migration", ms] => interrupt_migration(&mut self.world, ms.parse().expect("ms")),
+            ["group", seconds, rest @ ..] => {
+                add_group(&mut self.world, seconds, rest.contains(&"gap"))
+            }
             other => self.add_of_regions(other),
         }
     }

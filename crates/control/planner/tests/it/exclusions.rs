@@ -117,8 +117,9 @@ fn begin(state: &mut State, feature: Feature) -> Result<(), String> {
         },
         Feature::NoDisk => set("persistence", "none"),
         Feature::Backup => order_backup(name),
-        Feature::Import | Feature::Loading | Feature::BackupPolicy => {
-            unreachable!("{feature:?} needs a new instance")
+        Feature::Feeds => set("feeds", "all=*"),
+        Feature::Import | Feature::Loading | Feature::BackupPolicy | Feature::Shrinking => {
+            unreachable!("{feature:?} needs another instance")
         }
     };
     apply(state, command).map(drop).map_err(|rejected| rejected.to_string())
@@ -126,11 +127,11 @@ fn begin(state: &mut State, feature: Feature) -> Result<(), String> {
 
 #[test]
 fn each_pair_begins_or_is_refused_with_its_reason_before_anything_changes() {
-    for first in Feature::ALL {
+    // One shard cannot be removed, so `feeds.rs` tests that feature.
+    let all = || Feature::ALL.into_iter().filter(|it| *it != Feature::Shrinking);
+    for first in all() {
         let before = instance_with(first);
-        for second in
-            Feature::ALL.into_iter().filter(|it| *it != first && !AT_CREATION.contains(it))
-        {
+        for second in all().filter(|it| *it != first && !AT_CREATION.contains(it)) {
             let mut state = before.clone();
             let is_right = match (begin(&mut state, second), first.refusal(second)) {
                 (Ok(()), None) => {

@@ -9,6 +9,7 @@ mod contract;
 mod cutover;
 mod drill;
 mod exclusions;
+mod feeds;
 mod fleet;
 mod global;
 mod last_writes;

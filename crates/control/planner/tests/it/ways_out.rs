@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use api::{ChangeSpec, HealthWord, HostReport, MetricsReport, Seed};
 use base::{Epoch, NodeId, ShardId, Tick, UnixMs};
+use planner::instances::autoscaling::Sample;
 use planner::instances::fit;
 use planner::instances::model::{Size, SpecChange};
 use planner::observed::Observed;
@@ -303,6 +304,18 @@ fn a_scaling_stops_before_uneven_data_exceeds_the_part_of_a_shard() {
         assert_eq!(shop.take_way_out(), stops, "{moved_mib} MiB");
         let reason = shop.state.scalings[NAME].given_up.clone().unwrap_or_default();
         check(&reason, if stops { "shard-0 would need about 80 MiB" } else { "" });
+    }
+}
+
+#[test]
+fn autoscaling_does_not_shrink_an_instance_with_a_feed() {
+    for (feeds, expect) in [("", true), ("all=*", false)] {
+        let mut shop = Shop::new(&[("feeds", feeds)]);
+        let (name, policy) = (NAME.to_owned(), Some(api::Autoscaling::default()));
+        shop.apply(Command::SetAutoscaling { name, policy, by: String::new() });
+        let Shop { state, observed, now, .. } = &shop;
+        let sample = Sample::of((state, observed, *now), &state.instances[NAME], |_| None);
+        assert_eq!(sample.expect("a sample").may_shrink, expect);
     }
 }
 

@@ -14,18 +14,18 @@ use crate::{
     AlarmRule, Alarms, ApiToken, Autoscaling, Backup, BackupPolicy, BigKeys, COMPARING_MS_MAX,
     Capacity, CertificateRequest, ChangeAccess, ChangeAlarm, ChangeBackupPolicy, ChangeGlobal,
     ChangeGroup, ChangeHost, ChangeInstance, ChangePerson, ChangeSpec, ClientCa, ClusterStatus,
-    Contact, CreateGlobal, CreateInstance, CreateInvite, CreateLink, CreateToken, CutoverOutcome,
-    CutoverRequest, DeletedInstance, DrillPlan, DrillRequest, EraseRequest, ErrorCode, Event,
-    ExportBackup, FailoverOutcome, FailoverRequest, FindBackups, GlobalConflict, GlobalInvite,
-    GlobalStatus, Health, HostOrders, HostReport, HostStatus, HotKeys, ImportRequest,
-    InstanceCertificate, InstanceCertificateRequest, InstanceSettings, InstanceStatus,
-    InstanceSummary, InviteStatus, Invited, JobStatus, JoinAnswer, JoinGlobal, JoinRequest,
-    LatestMetrics, LeaveGlobal, Link, MailServer, MetricsReport, MigrationPlan, NewSilence,
-    OpenSession, OperationStatus, Person, PromotePlan, PromoteRegion, RebalancePlan,
-    RebalanceRequest, Renewed, RestoreRequest, RestoreShard, RotateClientCa, SURVEY_MS_MAX,
-    ScalePlan, ScaleRequest, ServerAdded, Settings, SignInWays, Silence, Spec, StartMigration,
-    Status, TokenCreated, TopKeysAnswer, TransferReport, TrustStatus, Undelete, VerifyGlobal,
-    VerifyOrdered,
+    CommandAnswer, CommandRequest, Contact, CreateFeed, CreateGlobal, CreateInstance, CreateInvite,
+    CreateLink, CreateToken, CutoverOutcome, CutoverRequest, DeletedInstance, DrillPlan,
+    DrillRequest, EraseRequest, ErrorCode, Event, ExportBackup, FailoverOutcome, FailoverRequest,
+    FeedStatus, FindBackups, GlobalConflict, GlobalInvite, GlobalStatus, Health, HostOrders,
+    HostReport, HostStatus, HotKeys, ImportRequest, InstanceCertificate,
+    InstanceCertificateRequest, InstanceSettings, InstanceStatus, InstanceSummary, InviteStatus,
+    Invited, JobStatus, JoinAnswer, JoinGlobal, JoinRequest, LatestMetrics, LeaveGlobal, Link,
+    MailServer, MetricsReport, MigrationPlan, NewSilence, OpenSession, OperationStatus, Person,
+    PromotePlan, PromoteRegion, RebalancePlan, RebalanceRequest, Renewed, RestoreRequest,
+    RestoreShard, RotateClientCa, SURVEY_MS_MAX, ScalePlan, ScaleRequest, ServerAdded, Settings,
+    SignInWays, Silence, Spec, StartMigration, Status, TokenCreated, TopKeysAnswer, TransferReport,
+    TrustStatus, Undelete, VerifyGlobal, VerifyOrdered,
 };
 
 /// Defines methods of [`Client`]: `name(parameters of path and query; body) -> response = route, timeouts;`
@@ -79,6 +79,8 @@ const PROBES_STORE: Timeouts = Timeouts {
 const ASKS_REGIONS: Timeouts = PROBES_STORE;
 /// The config server has nodes count their keys.
 const AWAITS_HOSTS: Timeouts = PROBES_STORE;
+/// The config server waits up to 5 s for a master, and then up to 15 s for its reply.
+const SENDS_COMMAND: Timeouts = Timeouts { answer: Duration::from_secs(25), ..Timeouts::DEFAULT };
 /// An agent reports metrics once a second, so a late report is useless.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -160,6 +162,13 @@ methods! {
     rotate_client_ca(; step: RotateClientCa) -> ClientCa = ROTATE_CLIENT_CA;
     /// The state of the config servers, as the text of a file.
     backup() -> String = CONFIG_BACKUP;
+
+    // Change feeds
+    feeds(name: &str) -> Vec<FeedStatus> = FEEDS;
+    feed(name: &str, feed: &str) -> FeedStatus = FEED;
+    create_feed(name: &str; request: CreateFeed) -> FeedStatus = CREATE_FEED;
+    delete_feed(name: &str, feed: &str) -> FeedStatus = DELETE_FEED;
+    send_command(name: &str; request: CommandRequest) -> CommandAnswer = COMMAND, SENDS_COMMAND;
 
     // Backups
     backup_policy(name: &str) -> BackupPolicy = BACKUP_POLICY;

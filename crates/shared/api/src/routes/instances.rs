@@ -7,9 +7,10 @@ use super::declaration::{
 use super::query;
 use crate::{
     Access, AccessGroup, AccessGroups, Advice, Autoscaling, ChangeAccess, ChangeGroup,
-    ChangeInstance, ChangeSpec, CreateInstance, CutoverOutcome, CutoverRequest, DrillPlan,
-    DrillRequest, FailoverOutcome, FailoverRequest, ImportRequest, InstanceSettings,
-    InstanceStatus, InstanceSummary, ParameterInfo, ScalePlan, ScaleRequest, Spec, VerifyOrdered,
+    ChangeInstance, ChangeSpec, CreateFeed, CreateInstance, CutoverOutcome, CutoverRequest,
+    DrillPlan, DrillRequest, FailoverOutcome, FailoverRequest, FeedStatus, ImportRequest,
+    InstanceSettings, InstanceStatus, InstanceSummary, ParameterInfo, ScalePlan, ScaleRequest,
+    Spec, VerifyOrdered,
 };
 
 pub const INSTANCES: Call<(), Vec<InstanceStatus>> =
@@ -72,6 +73,17 @@ pub const CUTOVER: Call<CutoverRequest, CutoverOutcome> = post(
     OPERATOR,
     "Let an instance take the place of the server that it follows",
 );
+pub const FEEDS: Call<(), Vec<FeedStatus>> =
+    get("/v1/instances/{name}/feeds", VIEWER, "The change feeds, with the lag of their groups");
+pub const CREATE_FEED: Call<CreateFeed, FeedStatus> = post(
+    "/v1/instances/{name}/feeds",
+    OPERATOR,
+    "Create a change feed; answered when nodes and proxies have the feed",
+);
+pub const FEED: Call<(), FeedStatus> =
+    get("/v1/instances/{name}/feeds/{feed}", VIEWER, "One change feed");
+pub const DELETE_FEED: Call<(), FeedStatus> =
+    delete("/v1/instances/{name}/feeds/{feed}", OPERATOR, "Delete a change feed");
 pub const ACCESS: Call<(), Access> =
     get("/v1/instances/{name}/access", VIEWER, "Who may connect to an instance");
 pub const CHANGE_ACCESS: Call<ChangeAccess, Access> = patch(

@@ -118,7 +118,8 @@ impl Sample {
             base_bytes: total.base_bytes,
             cpu_percent: cpu.map(|percent| percent.round() as u64),
             is_scaling,
-            may_shrink: !desired.uses(instance, Feature::Migration),
+            may_shrink: !desired.uses(instance, Feature::Migration)
+                && !desired.uses(instance, Feature::Feeds),
         })
     }
 

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use api::{Edition, EventKind, size_text};
 use base::{NodeId, ShardId, SlotSet, UnixMs};
 
+use crate::exclusions::Feature;
 use crate::instances::model::Settings;
 use crate::placement::addresses::is_same_place;
 use crate::placement::choice::{Spot, hosts_for_proxies, region, spread, spread_shards};
@@ -151,6 +152,9 @@ impl State {
         instance.set_zones(zones);
         if self.instances.contains_key(&instance.name) {
             return Err(Rejected::InstanceExists(instance.name));
+        }
+        if self.uses(&instance, Feature::Feeds) {
+            self.check_may_begin(&instance, Feature::Feeds)?;
         }
         self.check_endpoint(&instance)?;
         Ok(instance)

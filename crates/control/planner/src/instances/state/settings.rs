@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use api::{Autoscaling, EventKind};
 use base::{Durability, UnixMs};
-use protocol::parameters::{NO_PERSISTENCE, PERSISTENCE};
+use protocol::feeds::{Feed, Feeds};
+use protocol::parameters::{FEEDS, NO_PERSISTENCE, PERSISTENCE};
 
 use crate::exclusions::Feature;
 use crate::state::{Command, Instance, Rejected, Shard, State};
@@ -17,6 +18,19 @@ impl Instance {
     /// Whether its nodes write their data to disk.
     pub fn has_disk(&self) -> bool {
         self.params.get(PERSISTENCE).is_none_or(|it| !it.eq_ignore_ascii_case(NO_PERSISTENCE))
+    }
+
+    /// Lets each feed begin at `at`: after a restore, older changes no longer lead to the present data.
+    pub(crate) fn restart_feeds(&mut self, at: UnixMs) {
+        let mut restarted = Feeds::default();
+        for feed in self.feeds().iter() {
+            let inserted = restarted.insert(Feed { since: at, ..feed.clone() });
+            inserted.expect("the names and the number of the feeds are as before");
+        }
+        if !restarted.is_empty() {
+            self.params.insert(FEEDS.to_owned(), restarted.to_string());
+            self.settings.note(at, "the change feeds begin again", "a restore");
+        }
     }
 }
 
@@ -46,7 +60,10 @@ impl State {
         let mut changed = instance.clone();
         renew(&mut changed.params, params);
         if instance.has_disk() && !changed.has_disk() {
-            self.check_may_begin(instance, Feature::NoDisk)?;
+            self.check_may_begin(&changed, Feature::NoDisk)?;
+        }
+        if params.contains_key(FEEDS) && self.uses(&changed, Feature::Feeds) {
+            self.check_may_begin(&changed, Feature::Feeds)?;
         }
         // Automatic groups move keys, too.
         if self.uses(instance, Feature::Migration) && changed.key_groups() != instance.key_groups()

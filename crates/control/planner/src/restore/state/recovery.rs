@@ -265,7 +265,7 @@ impl State {
         self.backups.insert(new.clone(), backups);
         let version = instance.settings.version.max(former.instance.settings.version) + 1;
         let Instance { settings, .. } = &former.instance;
-        let renamed = Instance {
+        let mut renamed = Instance {
             edition: instance.edition,
             shards: instance.shards,
             proxies: instance.proxies,
@@ -273,6 +273,7 @@ impl State {
             settings: Settings { version, ..settings.clone() },
             ..former.instance.clone()
         };
+        renamed.restart_feeds(at);
         self.instances.insert(new.clone(), renamed);
         self.renew_limits(new);
     }

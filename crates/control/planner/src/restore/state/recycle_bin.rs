@@ -177,8 +177,9 @@ impl State {
                 return Err(Rejected::InstanceExists(name.clone()));
             }
             let former = gone.instance.name.clone();
-            let instance =
+            let mut instance =
                 Instance { name: name.clone(), endpoint: endpoint.clone(), ..gone.instance };
+            instance.restart_feeds(at);
             state.check_endpoint(&instance)?;
             if let Some(replaced) = replaces {
                 state.begin_replacing(&instance, replaced)?;

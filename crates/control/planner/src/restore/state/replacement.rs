@@ -59,6 +59,9 @@ impl State {
         self.hand_over_place(&lost, new);
         if has_slots {
             self.break_timeline(name, &[new]);
+            if let Some(instance) = self.instances.get_mut(name) {
+                instance.restart_feeds(at);
+            }
         }
         if let Some(shard) = self.shards.get_mut(&new) {
             shard.wanted = u8::try_from(lost.nodes_wanted().max(1)).unwrap_or(u8::MAX);
