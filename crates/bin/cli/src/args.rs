@@ -8,6 +8,7 @@ pub(crate) mod backup;
 #[cfg(test)]
 mod documented;
 pub(crate) mod drill;
+pub(crate) mod feed;
 pub(crate) mod global;
 mod health;
 mod host;
@@ -99,6 +100,11 @@ pub(crate) enum Command {
     Backup(Backup),
     /// Point-in-time recovery to any second: as a new instance, in place, or some keys only
     Restore(Recover),
+    /// Create, list and delete change feeds: streams with each change of some keys
+    #[command(subcommand)]
+    Feed(feed::Feed),
+    /// Print the entries of a change feed as JSON lines
+    Changes(feed::Changes),
     /// List, follow and cancel work that takes a while: restores, backups, scalings, drains
     #[command(subcommand)]
     Operation(Operation),

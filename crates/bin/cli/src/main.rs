@@ -138,6 +138,8 @@ fn run(command: Command, at: &At) -> Result<()> {
         Command::Instance(command) => ask(at, operate::instance(command)),
         Command::Backup(command) => ask(at, operate::backup(command)),
         Command::Restore(args) => ask(at, operate::restore(&args)),
+        Command::Feed(command) => ask(at, operate::feed(command)),
+        Command::Changes(args) => ask(at, operate::changes(&args)),
         Command::Operation(command) => ask(at, operate::operation(command)),
         Command::Migrate(command) => ask(at, operate::migrate(command)),
         Command::Spec(command) => ask(at, operate::spec(command)),
