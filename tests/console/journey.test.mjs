@@ -392,6 +392,20 @@ test("an instance gets labels, and the list is filtered by them", async () => {
   await list.getByRole("link", { name: "default", exact: true }).waitFor();
 });
 
+test("a feed is created and deleted", async () => {
+  const { page } = admin;
+  await go(page, `instances/${INSTANCE}`);
+  await page.getByRole("button", { name: "New feed…" }).click();
+  await fill(dialog(page), { Name: "orders", Keys: "order:* cart:*" });
+  await dialog(page).getByRole("button", { name: "Create the feed" }).click();
+  const row = page.getByRole("row", { name: "pollux:feed:orders" });
+  await row.waitFor();
+  assert.deepEqual((await api(page, `/v1/instances/${INSTANCE}/feeds/orders`)).patterns, ["order:*", "cart:*"]);
+  await row.getByRole("button", { name: "Delete…" }).click();
+  await dialog(page).getByRole("button", { name: "Delete the feed" }).click();
+  await page.getByText("The instance has no change feed.").waitFor();
+});
+
 test("the logs are filtered and followed, and stay text", async () => {
   const { page } = admin;
   await go(page, `instances/${INSTANCE}/logs`);

@@ -21,6 +21,17 @@ export const cutover = (/** @type {string} */ name) => post("/v1/instances/{name
  */
 export const change = (name, change) => patch("/v1/instances/{name}", { name }, change);
 export const removeInstance = (/** @type {string} */ name) => remove("/v1/instances/{name}", { name });
+export const changeFeeds = (/** @type {string} */ name) => get("/v1/instances/{name}/feeds", { name });
+/**
+ * @param {string} name
+ * @param {Api.CreateFeed} feed
+ */
+export const createFeed = (name, feed) => post("/v1/instances/{name}/feeds", { name }, feed);
+/**
+ * @param {string} name
+ * @param {string} feed
+ */
+export const removeFeed = (name, feed) => remove("/v1/instances/{name}/feeds/{feed}", { name, feed });
 export const settings = (/** @type {string} */ name) => get("/v1/instances/{name}/settings", { name });
 /**
  * @param {string} name

@@ -9,6 +9,7 @@ import { link } from "../core/router.js";
 import { isLimited, may, seesData } from "../core/session.js";
 import { h, part } from "../core/view.js";
 import { badge, button, facts, mark, meter, note, prose, section, when } from "../parts/basics.js";
+import { ChangeFeeds } from "../parts/change-feeds.js";
 import { Charts } from "../parts/charts.js";
 import { MAIN } from "../parts/figures.js";
 import { eventTable } from "../parts/happened.js";
@@ -46,6 +47,7 @@ export const Page = (self, { values: { name } }) => {
       instance.proxies.length > 0 ? proxies(instance) : null,
       recentOperations(name, operations),
       part(Charts, { subject: `instance/${instance.name}`, instance: instance.name, plans: MAIN }, "charts"),
+      part(ChangeFeeds, { instance: instance.name }, "feeds"),
       section("Events", eventTable(own.slice(-EVENTS_SHOWN), { label: "Events", empty: "Nothing has happened yet." }), {
         flush: true,
         actions: h("a", { class: "button small", href: link("/events", { instance: instance.name }) }, "All events"),
