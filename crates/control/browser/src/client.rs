@@ -119,7 +119,7 @@ impl InstanceClient {
         self.browser.with(|state, observed, now| nodes_of(state, observed, &self.instance, now))?
     }
 
-    /// Ends work in the background. A replica takes even an idle link for a reader, and then wakes for each write of its master.
+    /// Closes the links of a background job. A replica counts an idle link as a reader, and then wakes for each write.
     pub fn close_links(self) {
         self.nodes().into_iter().flatten().for_each(|node| self.browser.pool.close_idle(node));
     }

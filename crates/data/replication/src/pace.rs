@@ -23,9 +23,10 @@ use base::Tick;
 pub(crate) const SHORT_MS: u64 = 5;
 /// The pause while nothing waits, ms.
 const LONG_MS: u64 = 50;
-/// How long replicas stay quick after a reply or background work has waited, ms. Longer times would save some padding.
-/// But then a rare transaction, such as the heartbeat of a job queue's worker, would make all other writes dear.
+/// Replicas make no pause for this long after a reply has waited for them, ms. With a longer time, a rare transaction,
+/// such as the heartbeat of a job queue's worker, would make all other writes expensive.
 const AFTER_REPLY_MS: u64 = 250;
+/// Replicas make only short pauses for this long after background work has waited for them, ms.
 const AFTER_WORK_MS: u64 = 1_000;
 /// This many bytes in the socket end a pause.
 pub(crate) const GATHERED_BYTES: usize = 32 << 10;

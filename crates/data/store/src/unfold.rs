@@ -184,7 +184,7 @@ fn first_part<T>(items: impl Iterator<Item = T>, bytes_of: impl Fn(&T) -> usize)
 
 /// Scans a table from the cursor on until a part is full. Returns the texts, and the next cursor.
 ///
-/// A scan may end with empty buckets, so the cursor is that of a step which has elements. Then no later part is empty.
+/// The next cursor points to a step with elements. A table may end with empty buckets, which must not become an empty part.
 fn scan_part(
     mut cursor: u64,
     mut scan: impl FnMut(u64, &mut dyn FnMut(Element<'_>)) -> u64,

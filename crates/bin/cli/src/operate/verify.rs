@@ -85,7 +85,7 @@ pub(super) async fn verify(args: &args::Verify) -> Result<()> {
 }
 
 /// Waits until each following replica has answered, and returns the shards with their orders.
-/// `None`: no node has compared for the time `patience`.
+/// `None`: no comparison has been running for as long as `patience`.
 async fn outcome(
     client: &Client,
     args: &args::Verify,

@@ -55,7 +55,7 @@ impl AllShards {
         }
     }
 
-    /// The command, if keys may have moved between the replies.
+    /// The command that must run again because keys may have moved between the shards' replies. `None`: the replies agree.
     pub(crate) fn to_repeat(&self) -> Option<&[u8]> {
         self.is_regrouped.then(|| &self.part.request[..self.command_bytes])
     }

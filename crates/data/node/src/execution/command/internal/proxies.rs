@@ -23,8 +23,8 @@ pub(super) fn map(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
     newer_routes(cx, words)
 }
 
-/// Replies null unless the routes of this node are newer. Then their version, and three numbers for each shard: its id, and
-/// node and incarnation of its master, or -1 twice.
+/// Replies null unless this node has newer routes than the proxy. Otherwise the reply has the version of the routes, and
+/// three numbers for each shard: the shard's id, the master's node, and the master's incarnation. No master is -1 twice.
 fn newer_routes(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
     let known: u64 = word(words, 0, "version")?;
     let routes = cx.node.sharding.as_deref().map(|sharding| sharding.routes());
