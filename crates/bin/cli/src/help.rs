@@ -15,7 +15,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Start", &["up", "server", "status"]),
     ("From another machine", &["login", "logout", "context"]),
     ("Instances", &["instance", "connect", "spec", "access", "operation"]),
-    ("Data", &["backup", "restore", "migrate", "global"]),
+    ("Data", &["backup", "restore", "migrate", "global", "feed", "changes"]),
     ("Monitoring", &["health", "top", "logs", "events", "alarm", "notify", "audit", "log"]),
     ("Cluster", &["host", "agent", "config", "zone", "upgrade", "drill", "user", "trust"]),
     ("This program", &["help", "version", "completion"]),
@@ -33,7 +33,7 @@ const TOPICS: &[(&str, &str)] = pages! {
     "start": "first-hour" "concepts";
     "guides": "install" "production" "container" "kubernetes" "kubernetes-operations" "hosts" "addresses" "sentinel"
         "instances" "cache" "durability" "secure" "cluster" "scaling" "transactions" "queues" "hot-keys" "json" "search"
-        "text-search" "bloom"
+        "text-search" "bloom" "feeds"
         "restore" "backup" "stores" "migrate" "cutover" "import" "console" "users" "login" "monitoring" "alarms" "api" "drills"
         "memory" "upgrade" "rollback" "host-failures" "config-servers" "zones" "regions" "region-failures";
     "reference": "settings" "commands" "compatibility" "limits" "combinations" "conflicts" "alarm-rules" "metrics" "input"

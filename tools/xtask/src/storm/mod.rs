@@ -20,6 +20,7 @@ mod churn;
 mod config_servers;
 mod definitions;
 mod faults;
+mod feed;
 mod growth;
 mod hosts;
 mod hot_keys;

@@ -15,7 +15,7 @@ use super::interruptions::{self, Interruption};
 use super::ledger::Window;
 use super::operator::Operator;
 use super::{
-    INSTANCE, PORT, auto_groups, churn, growth, hosts, import, instance, locked, lost_zone,
+    INSTANCE, PORT, auto_groups, churn, feed, growth, hosts, import, instance, locked, lost_zone,
     migration, no_disk, tls, upgrade, values,
 };
 
@@ -82,6 +82,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
         what: "a cache without a disk scales, fails over, and gets a disk",
         weight: 2,
         run: |one| no_disk::run(one, RESTORED_PORTS[0]),
+    },
+    Operation {
+        name: "feed",
+        what: "consumers that die at random rebuild an instance from its change feed",
+        weight: 2,
+        run: |one| feed::run(one, RESTORED_PORTS[0]),
     },
     Operation { name: "backup", what: "a backup", weight: 2, run: |one| backup(one).map(drop) },
     Operation { name: "restore", what: "a backup becomes a new instance", weight: 3, run: restore },

@@ -56,7 +56,11 @@ fn contents(instance: &Instance<'_>) -> Vec<Response> {
 
 /// The shard that has the slot of the group, also before a user's group has formed.
 fn home(instance: &Instance<'_>) -> usize {
-    let place = string(&instance.client().say("INFO KEY email:"));
+    shard_of(instance, "email:")
+}
+
+pub(super) fn shard_of(instance: &Instance<'_>, key: &str) -> usize {
+    let place = string(&instance.client().say(&format!("INFO KEY {key}")));
     place.split_once("node_index:").unwrap().1.trim().parse().unwrap()
 }
 

@@ -6,6 +6,7 @@ mod cache;
 mod commands;
 mod direct;
 mod failures;
+mod feeds;
 mod key_groups;
 mod keyspace;
 mod many_shards;
