@@ -236,7 +236,7 @@ impl Keyspace {
             seconds: settings.stream_idmp_duration,
             messages: settings.stream_idmp_maxsize,
         };
-        self.feeds.configure(&settings.feeds);
+        self.set_feeds(&settings.feeds);
         self.transactions.is_atomic = settings.has_atomic_transactions;
         // An instance gets this parameter only when all processes have its capability.
         self.keeps_producers = !is_member || settings.redis_version.is_some();

@@ -7,7 +7,7 @@ use testkit::wait::{eventually, until, until_ok};
 
 use crate::interop::{ask, connect};
 use crate::save::with_node_of;
-use crate::shard::{free_endpoint, two_nodes};
+use crate::shard::{free_endpoint, now, two_nodes};
 
 const FEED: &[(&str, &str)] = &[("feeds", "f=in:*")];
 const WITH_FEED: &str = r#"SETTINGS {"instance":"shop","params":{"feeds":"f=in:*"},"users":{}}"#;
@@ -126,6 +126,16 @@ fn a_blocked_reader_gets_only_later_changes() {
         ask(client, "SET in:after 1");
         assert_eq!(keys(&Entry::all_of(&reader.hear()).unwrap()), "in:after");
         assert_eq!(reader.say("XREAD BLOCK 1 STREAMS pollux:feed:f $"), Response::Null);
+    });
+}
+
+#[test]
+fn a_feed_that_a_fast_clock_has_created_has_the_writes_after_its_creation() {
+    with_feed(|_, client| {
+        ask(client, "SET in:before 1");
+        ask(client, &format!("CONFIG SET feeds f@{}=in:*", now().plus_ms(3_600_000).0));
+        ask(client, "SET in:after 1");
+        assert_eq!(keys(&read(client, &mut "0".to_owned())), "in:after");
     });
 }
 

@@ -10,7 +10,7 @@
 
 use base::SlotSet;
 use feed::LogState;
-use protocol::feeds::Feed;
+use protocol::feeds::{Feed, Feeds};
 use store::{Entry, Stream, Value};
 use wire::effect::{Effect, Expiry};
 use wire::record::{Flags, HEADER_BYTES, Purpose, Stamp};
@@ -18,13 +18,26 @@ use wire::resp::reply::ErrorReply;
 use wire::stream::StreamId;
 
 use super::{Applied, Keyspace};
+use crate::basics::clock::wall_clock;
 use crate::basics::outcome::CmdResult;
 use crate::data::feed_state::FEED_DB;
+
+/// Hosts whose clocks differ by more than three days refuse each other's certificates.
+const SKEW_MS_MAX: u64 = 3 * 86_400_000;
 
 const NO_SWAP: ErrorReply =
     ErrorReply::new("ERR SWAPDB is not available while an instance with several shards has a feed");
 
 impl Keyspace {
+    /// A config server's clock gives the beginning of a feed. Later writes must be in the feed even if that clock is ahead.
+    pub(super) fn set_feeds(&mut self, feeds: &Feeds) {
+        let latest = wall_clock().plus_ms(SKEW_MS_MAX);
+        for feed in feeds.iter().filter(|feed| feed.since <= latest) {
+            self.labels.raise(Stamp::before(feed.since));
+        }
+        self.feeds.configure(feeds);
+    }
+
     /// The stream in which a feed stores its groups.
     pub(crate) fn feed_stream(&self, feed: &Feed) -> Option<&Stream> {
         stream_of(self.store.db(FEED_DB).get(feed.key().as_bytes())?)
