@@ -2,12 +2,14 @@
 
 mod clients;
 mod copy;
+mod skimmer;
 mod writes;
 
 use std::io;
 
 pub use clients::Clients;
 pub use copy::Copy;
+pub use skimmer::Skimmer;
 pub use writes::{PATTERN, random_writes};
 
 use crate::client::{Client, Response};

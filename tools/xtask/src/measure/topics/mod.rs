@@ -3,6 +3,7 @@
 mod cache;
 mod cluster;
 mod commands;
+mod feeds;
 mod flood;
 mod loading;
 mod memory;
@@ -16,7 +17,7 @@ mod stalls;
 use super::case::Topic;
 
 /// All topics, in the order in which the report shows them.
-pub(super) static ALL: [Topic; 16] = [
+pub(super) static ALL: [Topic; 17] = [
     commands::COMMANDS,
     commands::SWEEP,
     commands::THREADS,
@@ -32,6 +33,7 @@ pub(super) static ALL: [Topic; 16] = [
     stalls::STALLS,
     regions::REGIONS,
     migration::MIGRATION,
+    feeds::FEEDS,
     flood::FLOOD,
 ];
 
