@@ -1,6 +1,6 @@
 //! The change feeds of the instance, and their readers at this node.
 
-use base::ShardId;
+use base::{ShardId, SlotSet};
 use feed::Readers;
 use protocol::feeds::{Feed, Feeds};
 
@@ -15,6 +15,8 @@ pub(crate) struct FeedState {
     pub(super) obsolete: Vec<String>,
     /// The node's shard, if the node belongs to an instance.
     pub(crate) shard: Option<ShardId>,
+    /// The slots that this master has fenced for a move.
+    pub(crate) fenced: Option<SlotSet>,
 }
 
 impl FeedState {

@@ -13,7 +13,7 @@
 //! - A mastership begins all of it anew; orders stay.
 
 mod comparison;
-mod extract;
+pub(super) mod extract;
 mod filter;
 mod give;
 mod release;
@@ -309,6 +309,7 @@ impl Moves {
             one.order.slots.iter().for_each(|slot| fenced.insert(slot));
         }
         let former = std::mem::replace(&mut self.fenced, is_held.then_some(fenced));
+        keys.feeds.fenced.clone_from(&self.fenced);
         if let Some(sharding) = sharding {
             sharding.fence(self.fenced.as_ref());
         }
@@ -443,6 +444,7 @@ impl Moves {
                 (MoveTask::Give { .. }, Some(Work::Give(give))) => {
                     let (fence, sent) =
                         (give.given.fence().op, give.given.sent.load(Ordering::Relaxed));
+                    let fence = if is_safe_for_feeds(fence, keys, replication) { fence } else { 0 };
                     let stage = if fence == 0 { "open" } else { "fenced" };
                     ("give", stage, sent, keys_here, fence, None)
                 }
@@ -477,6 +479,17 @@ impl Moves {
         };
         self.all.iter().enumerate().map(report).collect()
     }
+}
+
+/// Feeds read the writes before a fence from the giver's log. So a failover must not leave these writes only in the taker's data.
+fn is_safe_for_feeds(fence: u64, keys: &Keyspace, replication: &Replication) -> bool {
+    if keys.feeds.all.is_empty() {
+        return true;
+    }
+    if replication.is_held_by_set(u64::MAX) {
+        keys.request_sync(fence);
+    }
+    keys.is_held(fence, |op| replication.is_held_by_set(op))
 }
 
 #[cfg(test)]

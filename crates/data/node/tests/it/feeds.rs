@@ -10,7 +10,8 @@ use crate::save::with_node_of;
 use crate::shard::{free_endpoint, now, two_nodes};
 
 const FEED: &[(&str, &str)] = &[("feeds", "f=in:*")];
-const WITH_FEED: &str = r#"SETTINGS {"instance":"shop","params":{"feeds":"f=in:*"},"users":{}}"#;
+pub(crate) const WITH_FEED: &str =
+    r#"SETTINGS {"instance":"shop","params":{"feeds":"f=in:*"},"users":{}}"#;
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;
 

@@ -303,6 +303,31 @@ fn the_stream_ends_at_the_fence_until_that_is_lifted() {
 }
 
 #[test]
+fn with_a_feed_a_fence_needs_the_replicas_of_the_giver_and_stops_expiry() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut shards = Shards::start(dir.path());
+    shards.agents.iter_mut().for_each(|agent| agent.order(crate::feeds::WITH_FEED));
+    for line in ["SET bar 1 EX 1000", "SET foo 1 EX 1000"] {
+        assert_eq!(shards.say(0, line), "OK");
+    }
+    shards.copy();
+    let role = |version: u64, members: &str| {
+        format!("ROLE MASTER 1 {} {version} async {members} -", shards.at[0])
+    };
+    let (with_silent_replica, alone) = (role(2, "node-1,node-3"), role(3, "node-1"));
+    shards.agents[0].order(&with_silent_replica);
+    let before = shards.state(1).op;
+    shards.fence(true);
+    shards.until(1, |state| state.op > before);
+    assert_eq!(shards.state(0).stage, "open");
+    shards.agents[0].order(&alone);
+    shards.until(0, |state| state.stage == "fenced");
+    shards.agents[0].order("CLOCK 3600000");
+    until("the other key expires", || shards.say(0, "INFO stats").contains("expired_keys:1\r\n"));
+    assert_eq!(shards.state(0).keys_total, 1);
+}
+
+#[test]
 fn a_copy_that_differs_is_never_taken_for_complete() {
     let dir = tempfile::tempdir().unwrap();
     let mut shards = Shards::start(dir.path());

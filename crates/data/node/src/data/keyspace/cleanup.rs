@@ -74,12 +74,16 @@ impl Keyspace {
         self.own_deadlines = keys;
     }
 
+    fn may_remove_in_shard(&self, key: &[u8]) -> bool {
+        self.serves(key) && !self.is_key_locked(key) && !self.is_leaving_feed(key)
+    }
+
     /// Removes up to about `budget` due keys of a database.
     pub(crate) fn expire_slice(&mut self, db: u16, budget: usize) -> Slice {
         let mut due = Vec::new();
         let mut slice = self.expirer.keys(&mut self.store, db, self.now, budget, &mut due);
         if self.is_sharded() {
-            due.retain(|key| self.serves(key) && !self.is_key_locked(key));
+            due.retain(|key| self.may_remove_in_shard(key));
             slice.due = due.len();
         }
         if self.is_global() {
@@ -169,7 +173,7 @@ impl Keyspace {
         let mut due = Vec::new();
         let mut slice = self.expirer.fields(&mut self.store, db, self.now, budget, &mut due);
         if self.is_sharded() {
-            due.retain(|hash| self.serves(&hash.key) && !self.is_key_locked(&hash.key));
+            due.retain(|hash| self.may_remove_in_shard(&hash.key));
             slice.due = due.iter().map(|hash| hash.fields.len()).sum();
         }
         if self.is_global() {

@@ -116,6 +116,14 @@ impl Keyspace {
         self.apply(Effect::SetString { key, value, expiry: Expiry::Keep }).map(|_| sum)
     }
 
+    /// Whether the key must neither expire nor be evicted here. Another shard may write the key at any moment,
+    /// and a feed would show the removal after that write.
+    #[inline]
+    pub(super) fn is_leaving_feed(&self, key: &[u8]) -> bool {
+        let fenced = self.feeds.fenced.as_ref().filter(|_| !self.feeds.all.is_empty());
+        fenced.is_some_and(|slots| slots.contains(self.grouping().slot_of(key)))
+    }
+
     /// Whether a feed has the key `to`, but not the key `from`.
     pub(super) fn enters_feed(&self, from: &[u8], to: &[u8]) -> bool {
         self.feeds.all.iter().any(|feed| feed.selects(to) && !feed.selects(from))

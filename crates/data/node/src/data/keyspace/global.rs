@@ -315,7 +315,7 @@ impl Keyspace {
     /// Whether this region may expire or evict the key. A read-only region would remove keys that the others use.
     #[inline]
     pub(super) fn may_remove(&self, key: &[u8]) -> bool {
-        if self.is_key_locked(key) {
+        if self.is_key_locked(key) || self.is_leaving_feed(key) {
             return false;
         }
         let (Some(global), Some(shard)) = (&self.global, self.timeline_of(key)) else {
