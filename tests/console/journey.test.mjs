@@ -397,10 +397,12 @@ test("a feed is created and deleted", async () => {
   await go(page, `instances/${INSTANCE}`);
   await page.getByRole("button", { name: "New feed…" }).click();
   await fill(dialog(page), { Name: "orders", Keys: "order:* cart:*" });
+  await dialog(page).getByLabel("present keys first").check();
   await dialog(page).getByRole("button", { name: "Create the feed" }).click();
   const row = page.getByRole("row", { name: "pollux:feed:orders" });
   await row.waitFor();
-  assert.deepEqual((await api(page, `/v1/instances/${INSTANCE}/feeds/orders`)).patterns, ["order:*", "cart:*"]);
+  const { patterns, snapshot } = await api(page, `/v1/instances/${INSTANCE}/feeds/orders`);
+  assert.deepEqual([patterns, snapshot], [["order:*", "cart:*"], true]);
   await row.getByRole("button", { name: "Delete…" }).click();
   await dialog(page).getByRole("button", { name: "Delete the feed" }).click();
   await page.getByText("The instance has no change feed.").waitFor();

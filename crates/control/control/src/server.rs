@@ -21,7 +21,7 @@ use crate::consensus::{Consensus, Identity, Members, OpenError};
 use crate::controller::Controller;
 use crate::directory::{Directory, DirectoryError};
 use crate::metrics::Metrics;
-use crate::operations::{autoscaling, sharing, supervisor, upgrade};
+use crate::operations::{autoscaling, feed_archives, sharing, supervisor, upgrade};
 use crate::options::{Options, StartError};
 use crate::peers::Peers;
 use crate::records::Records;
@@ -74,6 +74,7 @@ fn spawn_tasks(
         tokio::spawn(metrics().run(controller(), peers())),
         tokio::spawn(Arc::clone(&services.records).run(controller(), peers())),
         tokio::spawn(alarm_watch::run(controller(), metrics(), options.probes)),
+        tokio::spawn(feed_archives::run(controller())),
         tokio::spawn(auto_groups::run(controller(), Arc::clone(browser))),
         tokio::spawn(autoscaling::run(controller(), metrics(), Arc::clone(browser))),
         tokio::spawn(discovery::serve(for_discovery, cluster, options.sentinel.clone())),

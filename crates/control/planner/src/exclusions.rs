@@ -13,8 +13,8 @@ use crate::edition::model::Conversion;
 use crate::state::{Instance, Rejected, State};
 use Feature::{
     AutoGroups, Autoscaling, Backup, BackupPolicy, Cache, EditionChange, Feeds, Import, KeyGroups,
-    Loading, Migration, NoDisk, Regions, ReplicaReads, RestoreInPlace, Scaling, Shrinking,
-    Transactions, Upgrade,
+    Loading, Migration, NoDisk, Regions, ReplicaReads, RestoreInPlace, Scaling, Transactions,
+    Upgrade,
 };
 use Rule::{Disables, Excludes, Refuses, Works};
 
@@ -35,8 +35,6 @@ pub enum Feature {
     /// Another instance loads restored data, and will replace this instance.
     RestoreInPlace,
     Scaling,
-    /// A scaling that removes shards. The rules of `Scaling` apply, too.
-    Shrinking,
     EditionChange,
     Upgrade,
     Autoscaling,
@@ -74,7 +72,6 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (Feeds, Excludes, Migration, "a feed cannot tell copied keys from the writes of clients"),
     (Feeds, Excludes, Import, "the other server may replace all data, and a feed would not show that"),
     (Feeds, Excludes, NoDisk, "a feed is read from the log on disk"),
-    (Feeds, Excludes, Shrinking, "the log of a removed shard is not read yet"),
     (NoDisk, Refuses, Backup, "backups are made of the files of a node"),
     (Migration, Refuses, KeyGroups, "keys must stay in their shards while they are copied"),
     (Scaling, Refuses, Regions, "each slot must stay in its shard while it becomes global"),
@@ -106,12 +103,12 @@ pub const PAIRS: &[(Feature, Rule, Feature, &str)] = &[
     (Import, Works, Autoscaling, "autoscaling waits for the cutover"),
     (Migration, Works, Autoscaling, "the instance grows, and does not shrink"),
     (Upgrade, Works, Autoscaling, "autoscaling waits while processes restart"),
-    (Feeds, Works, Autoscaling, "the instance grows, and does not shrink"),
-    (Feeds, Works, RestoreInPlace, "each feed begins again, and its readers must copy the data again. Restored shards are not removed"),
+    (Feeds, Works, Scaling, "a shard is removed when its log is archived or read, or after 10 minutes"),
+    (Feeds, Works, RestoreInPlace, "each feed begins again, and its readers must copy the data again"),
 ];
 
 impl Feature {
-    pub const ALL: [Feature; 19] = [
+    pub const ALL: [Feature; 18] = [
         Regions,
         Transactions,
         KeyGroups,
@@ -123,7 +120,6 @@ impl Feature {
         Loading,
         RestoreInPlace,
         Scaling,
-        Shrinking,
         EditionChange,
         Upgrade,
         Autoscaling,
@@ -146,7 +142,6 @@ impl Feature {
             Loading => "the load of a restored instance",
             RestoreInPlace => "a restore in place",
             Scaling => "a scaling of shards",
-            Shrinking => "a scaling that removes shards",
             EditionChange => "a change of edition",
             Upgrade => "an upgrade",
             Autoscaling => "autoscaling",
@@ -183,9 +178,6 @@ impl State {
             Loading => self.is_restoring(instance) || self.replacing.contains_key(name),
             RestoreInPlace => self.replacing.values().any(|replaced| replaced == name),
             Scaling => self.scalings.contains_key(name),
-            Shrinking => {
-                self.scalings.get(name).is_some_and(|it| it.parts.len() < instance.shards.len())
-            }
             EditionChange => {
                 self.conversions.get(name).is_some_and(|it| *it != Conversion::HadProxies)
             }
@@ -211,18 +203,6 @@ impl State {
             }
         }
         Ok(())
-    }
-
-    /// Refuses a number of shards that a present feature of the instance excludes.
-    pub(crate) fn check_may_shrink(
-        &self,
-        instance: &Instance,
-        shards: usize,
-    ) -> Result<(), Rejected> {
-        match shards < instance.shards.len() {
-            true => self.check_may_begin(instance, Shrinking),
-            false => Ok(()),
-        }
     }
 
     /// One warning for each feature that is on and has no effect.
@@ -281,7 +261,6 @@ impl State {
             NoDisk => ("has no disk".to_owned(), run(format!("instance set {name} --disk"))),
             Backup => ("is being backed up".to_owned(), wait),
             Scaling => ("is being scaled".to_owned(), wait),
-            Shrinking => ("is being scaled to fewer shards".to_owned(), wait),
             Feeds => {
                 ("has a change feed".to_owned(), run(format!("feed delete FEED --instance {name}")))
             }

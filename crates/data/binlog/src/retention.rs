@@ -25,9 +25,11 @@ use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::SystemTime;
 
+use base::OpId;
+
 use crate::consumer::NamedConsumer;
 use crate::directory::is_discarded;
-use crate::log::Shared;
+use crate::log::{Log, Shared};
 use crate::segment::SegmentInfo;
 
 /// What closed segments may occupy. Both bounds yield to what the kept checkpoints and the registered
@@ -49,6 +51,31 @@ impl Default for Retention {
             age_seconds_max: 7 * 24 * 3600,
             consumer_bytes_max: 16 << 30,
         }
+    }
+}
+
+impl Log {
+    /// The last op of the segments that retention would give up if its bounds were a quarter lower. Blocks on the disk.
+    pub fn expiring(&self) -> Option<OpId> {
+        let (retention, space) = (self.shared.retention(), &self.shared.space);
+        let segments = Vec::from_iter(
+            self.shared.segments().iter().map(|it| (it.last, it.bytes, it.path.clone())),
+        );
+        let mut total: u64 = segments.iter().map(|(_, bytes, _)| bytes).sum();
+        let by_disk = match space.is_lean() {
+            true => space.log_bytes_max(),
+            false => {
+                total.saturating_add(space.spare_bytes().saturating_sub(space.budget().lean_mark()))
+            }
+        };
+        let bytes_max = retention.bytes_max.min(by_disk) / 4 * 3;
+        let expiring = segments.into_iter().map_while(|(last, bytes, path)| {
+            let is_over =
+                total > bytes_max || age_seconds(&path) > retention.age_seconds_max / 4 * 3;
+            total -= bytes;
+            last.filter(|_| is_over)
+        });
+        expiring.last()
     }
 }
 

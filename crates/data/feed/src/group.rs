@@ -14,6 +14,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use base::{Tick, UnixMs};
+use protocol::feeds::Feed;
 use wire::stream::StreamId;
 
 use crate::entry::{Entry, LANES, held_bytes};
@@ -81,9 +82,9 @@ pub struct Group {
 }
 
 impl Group {
-    pub(crate) fn new(position: StreamId, since: UnixMs) -> Group {
+    pub(crate) fn new(position: StreamId, feed: &Feed) -> Group {
         Group {
-            window: Window::new(position, since),
+            window: Window::new(position, feed),
             position,
             stored: position,
             items: VecDeque::new(),
@@ -111,7 +112,9 @@ impl Group {
     /// The time of the oldest entry that is not acknowledged.
     pub fn waiting_since(&self) -> Option<UnixMs> {
         let first = self.items.front().map(|(entry, _)| entry).or(self.window.first_ready());
-        first.map(|entry| UnixMs(entry.id.ms))
+        let in_snapshot = (self.window.is_in_snapshot() && self.position != StreamId::MIN)
+            .then_some(self.position);
+        first.map(|entry| entry.id).or(in_snapshot).map(|id| UnixMs(id.ms))
     }
 
     pub fn window(&self) -> &Window {
@@ -155,7 +158,7 @@ impl Group {
             && self.bytes < if is_scarce { SCARCE_BYTES.1 } else { UNACKNOWLEDGED_BYTES_MAX }
             && let Some(entry) = self.window.take()
         {
-            self.bytes += entry.bytes().len();
+            self.bytes += entry.fields().len();
             self.items.push_back((entry, State::Free));
         }
         index < self.items.len()
@@ -263,7 +266,7 @@ impl Group {
     fn advance(&mut self) {
         while let Some((entry, _)) = self.items.pop_front_if(|(_, state)| *state == State::Done) {
             self.position = entry.id;
-            self.bytes -= entry.bytes().len();
+            self.bytes -= entry.fields().len();
             self.first_free = self.first_free.saturating_sub(1);
         }
     }

@@ -2,18 +2,55 @@
 //!
 //! ```text
 //!   <ms of the stamp> - <counter of the stamp: 20 bits | after all shards: 1 bit | shard + 1: 32 bits>
+//!   <ms of the snapshot> - <01 | section: 14 bits | number within the section: 48 bits>
 //! ```
 //!
 //! An ID names a shard, so an instance recognizes the IDs of another history: a restore gives it new shards.
 //! An ID without a counter, such as `1799000000000-0`, is a plain time.
 
 use base::{ShardId, UnixMs};
+use protocol::feeds::SNAPSHOT_BIT;
 use wire::record::Stamp;
 use wire::stream::StreamId;
 
 const AFTER_ALL: u64 = 1 << 32;
 const COUNTER_SHIFT: u32 = 33;
 const COUNTER_MAX: u64 = (1 << Stamp::COUNTER_BITS) - 1;
+const SECTION_SHIFT: u32 = 48;
+
+/// The place of an entry in a snapshot. The IDs of a snapshot lie before the IDs of all later changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct InSnapshot {
+    pub(crate) taken: UnixMs,
+    /// [`InSnapshot::FIRST`], the number of an image from 1, or [`InSnapshot::LAST`].
+    pub(crate) section: u16,
+    pub(crate) number: u64,
+}
+
+impl InSnapshot {
+    /// The section of the entry that empties the reader's copy.
+    pub(crate) const FIRST: u16 = 0;
+    /// The section of the changes between the oldest and the newest image.
+    pub(crate) const LAST: u16 = (1 << (SNAPSHOT_BIT - SECTION_SHIFT)) - 1;
+
+    pub(crate) fn of(id: StreamId) -> Option<InSnapshot> {
+        (id.seq >> SNAPSHOT_BIT == 1).then_some(InSnapshot {
+            taken: UnixMs(id.ms),
+            section: (id.seq >> SECTION_SHIFT) as u16 & InSnapshot::LAST,
+            number: id.seq & ((1 << SECTION_SHIFT) - 1),
+        })
+    }
+
+    pub(crate) fn id(self) -> StreamId {
+        let section = u64::from(self.section) << SECTION_SHIFT;
+        StreamId::new(self.taken.0, 1 << SNAPSHOT_BIT | section | self.number)
+    }
+}
+
+/// All images of the snapshot with this time are newer than this stamp, and so are the changes after the snapshot.
+pub fn end_of_snapshot_time(taken: UnixMs) -> Stamp {
+    Stamp::before(taken.plus_ms(1))
+}
 
 /// The ID of the entry that this record of this shard gives.
 #[inline]
@@ -63,6 +100,19 @@ mod tests {
         assert_eq!(shards.map(|it| passed_in(all, it)), [stamp; 3]);
         assert!(all < of_entry(Stamp(stamp.0 + 1), shards[0]));
         assert!(is_record_of(id, shards[1]) && !is_record_of(all, shards[0]));
+    }
+
+    #[test]
+    fn the_ids_of_a_snapshot_rise_and_lie_before_the_later_changes() {
+        let (taken, mut before) = (UnixMs(1000), after(Stamp::before(UnixMs(1000)), ShardId(9)));
+        for (section, number) in [(InSnapshot::FIRST, 0), (1, 7), (1024, 0), (InSnapshot::LAST, 3)]
+        {
+            let place = InSnapshot { taken, section, number };
+            assert_eq!((InSnapshot::of(place.id()), shard_of(place.id())), (Some(place), None));
+            assert!(std::mem::replace(&mut before, place.id()) < place.id());
+        }
+        assert!(before < of_entry(end_of_snapshot_time(taken), ShardId(0)));
+        assert_eq!([StreamId::MIN, StreamId::MAX].map(InSnapshot::of), [None, None]);
     }
 
     #[test]

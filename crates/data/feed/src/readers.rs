@@ -1,15 +1,18 @@
 //! The readers of all feeds whose home is this node: a window for each XREAD client, and the groups.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use base::{ShardId, Tick};
+use base::{ShardId, Tick, UnixMs};
 use protocol::feeds::{Feed, Feeds};
+use wire::record::Stamp;
 use wire::stream::StreamId;
 
 use crate::entry::Entry;
 use crate::group::Group;
-use crate::message::{Ask, Gap, Part};
-use crate::window::{Demand, Window};
+use crate::id;
+use crate::message::{Answer, Gap, Question};
+use crate::window::{Demand, Shards, Window};
 
 /// The windows for XREAD. Each may hold some megabytes.
 const WINDOWS_MAX: usize = 64;
@@ -37,6 +40,20 @@ pub struct Call {
     pub now: Tick,
 }
 
+/// A user who may read only some keys of the feed.
+#[derive(Clone, Copy)]
+pub struct Viewer<'a> {
+    pub name: &'a [u8],
+    /// Gets the database and the key.
+    pub may_read: &'a dyn Fn(u16, &[u8]) -> bool,
+}
+
+impl fmt::Debug for Viewer<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Viewer({})", self.name.escape_ascii())
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Found {
     Entries(usize),
@@ -50,14 +67,24 @@ pub enum Found {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
     Gap(Gap),
+    /// The snapshot has failed for this reason, and is tried again.
+    NoSnapshot(String),
     TooManyReaders,
     TooManyConsumers,
 }
 
 #[derive(Debug)]
 enum Kind {
-    Plain { window: Window, position: StreamId },
-    Group { name: Box<[u8]>, group: Group },
+    /// `viewer`: the window has dropped entries that this user may not read, so no other user can take the window over.
+    Plain {
+        window: Window,
+        position: StreamId,
+        viewer: Option<Box<[u8]>>,
+    },
+    Group {
+        name: Box<[u8]>,
+        group: Group,
+    },
 }
 
 #[derive(Debug)]
@@ -103,9 +130,13 @@ impl Reader {
         if let Some(gap) = self.window().gap() {
             return Err(Refusal::Gap(gap.clone()));
         }
-        if let Kind::Plain { window, position } = &mut self.kind
+        if let Some(why) = self.window().failure() {
+            return Err(Refusal::NoSnapshot(why.to_owned()));
+        }
+        if let Kind::Plain { window, position, .. } = &mut self.kind
             && let Some(later) = window.progress_of(*position)
-            && later.ms >= position.ms.saturating_add(PROGRESS_MS)
+            && (later.ms >= position.ms.saturating_add(PROGRESS_MS)
+                || window.has_passed_former_shard(*position))
         {
             *position = later;
             return Ok(Found::Progress(later));
@@ -126,6 +157,8 @@ pub struct Readers {
     all: BTreeMap<ReaderId, Reader>,
     last_id: u64,
     next_tending: Tick,
+    /// No two snapshots of this home have the same time.
+    next_snapshot: UnixMs,
 }
 
 impl Readers {
@@ -141,19 +174,23 @@ impl Readers {
     pub fn read(
         &mut self,
         feed: &Feed,
-        after: StreamId,
+        (after, viewer): (StreamId, Option<Viewer<'_>>),
         call: Call,
         mut put: impl FnMut(&Entry),
     ) -> Result<Found, Refusal> {
-        let id = self.window_at(feed, after, call.client)?;
+        let id = self.window_at(feed, (after, viewer.map(|it| it.name)), call.client)?;
         let reader = self.all.get_mut(&id).expect("found above");
-        let Kind::Plain { window, position } = &mut reader.kind else {
+        let Kind::Plain { window, position, .. } = &mut reader.kind else {
             unreachable!("a window was found")
         };
-        let entries = std::iter::from_fn(|| window.take()).take(call.count_max);
-        let count = entries.inspect(|entry| put(entry)).map(|entry| *position = entry.id).count();
+        let entries = std::iter::from_fn(|| window.take()).filter_map(|entry| match viewer {
+            Some(viewer) => entry.shown(viewer.may_read),
+            None => Some(entry),
+        });
+        let entries = entries.take(call.count_max).inspect(|entry| put(entry));
+        let count = entries.map(|entry| *position = entry.id).count();
         let found = reader.conclude(call, count);
-        if found.is_err() {
+        if matches!(found, Err(Refusal::Gap(_))) {
             self.all.remove(&id);
         }
         found
@@ -163,12 +200,12 @@ impl Readers {
     fn window_at(
         &mut self,
         feed: &Feed,
-        after: StreamId,
+        (after, user): (StreamId, Option<&[u8]>),
         client: u64,
     ) -> Result<ReaderId, Refusal> {
         let plain = || self.all.iter().filter(|(_, it)| matches!(it.kind, Kind::Plain { .. }));
         let fitting = plain().filter(|(_, it)| {
-            matches!(it.kind, Kind::Plain { position, .. } if position == after)
+            matches!(&it.kind, Kind::Plain { position, viewer, .. } if (*position, viewer.as_deref()) == (after, user))
                 && it.feed == *feed
                 && it.waits.iter().all(|call| call.client == client)
         });
@@ -181,8 +218,8 @@ impl Readers {
             let id = *unused.ok_or(Refusal::TooManyReaders)?.0;
             self.all.remove(&id);
         }
-        Ok(self
-            .insert(feed, Kind::Plain { window: Window::new(after, feed.since), position: after }))
+        let (window, viewer) = (Window::new(after, feed), user.map(Box::from));
+        Ok(self.insert(feed, Kind::Plain { window, position: after, viewer }))
     }
 
     fn find_group(&self, feed: &str, wanted: &[u8]) -> Option<(ReaderId, &Group)> {
@@ -204,10 +241,7 @@ impl Readers {
         let known = self.find_group(&feed.name, name).filter(|(_, group)| group.stored == stored);
         let id = known.map(|(id, _)| id).unwrap_or_else(|| {
             self.forget_group(&feed.name, name);
-            self.insert(
-                feed,
-                Kind::Group { name: name.into(), group: Group::new(stored, feed.since) },
-            )
+            self.insert(feed, Kind::Group { name: name.into(), group: Group::new(stored, feed) })
         });
         self.all.get_mut(&id).expect("found above")
     }
@@ -257,12 +291,14 @@ impl Readers {
     }
 
     /// Ends the waits of commands that are over, and gives the questions that are due.
+    /// `stamp`: the present stamp of the home's shard, which no delivered entry is newer than.
     pub fn asks(
         &mut self,
-        shards: &[ShardId],
+        (shards, stamp): (&Shards, Stamp),
         is_waiting: impl Fn(&Call) -> bool,
         now: Tick,
-    ) -> Vec<(ReaderId, ShardId, Ask)> {
+    ) -> Vec<(ReaderId, ShardId, Question)> {
+        self.next_snapshot = self.next_snapshot.max(stamp.time().plus_ms(1));
         let mut asks = Vec::new();
         for (id, reader) in &mut self.all {
             reader.waits.retain(&is_waiting);
@@ -274,22 +310,28 @@ impl Readers {
                 kind: Kind::Plain { window, .. } | Kind::Group { group: Group { window, .. }, .. },
                 ..
             } = reader;
-            asks.extend(
-                window
-                    .asks(&feed.patterns, demand, now)
-                    .into_iter()
-                    .map(|(shard, ask)| (*id, shard, ask)),
-            );
+            let due = window.asks((feed, shards), demand, (now, &mut self.next_snapshot));
+            asks.extend(due.into_iter().map(|(shard, question)| (*id, shard, question)));
         }
         asks
     }
 
     /// `None`: the shard could not be asked.
-    pub fn receive(&mut self, id: ReaderId, shard: ShardId, part: Option<Part>) {
+    pub fn receive(&mut self, id: ReaderId, shard: ShardId, answer: Option<Answer>) {
         if let Some(reader) = self.all.get_mut(&id) {
-            reader.window_mut().receive(shard, part);
+            reader.window_mut().receive(shard, answer);
             reader.has_news = true;
         }
+    }
+
+    /// The oldest position from which a reader can go on. A reader that has yet to get a snapshot needs no log.
+    pub fn oldest_position(&self) -> Option<Stamp> {
+        let readers = self.all.values().filter(|it| it.window().gap().is_none());
+        let positions = readers.map(|it| match &it.kind {
+            Kind::Plain { position, .. } => *position,
+            Kind::Group { group, .. } => group.position(),
+        });
+        positions.filter(|it| *it != StreamId::MIN).map(id::stamp_of).min()
     }
 
     /// The feeds whose waiting commands should run again.

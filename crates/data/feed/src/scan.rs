@@ -1,15 +1,18 @@
 //! A shard's answer to an [`Ask`]: finds the place in the log, and reads on from there.
+//!
+//! If the log begins too late, the records come from a [backlog](Backlogs), which a worker fills from the archive.
 
+mod backlog;
 mod scanner;
 
 use std::time::Duration;
 
-use base::{OpId, ShardId, SlotSet, Times};
+pub use backlog::{Backlogs, Pushed};
+use base::{OpId, ShardId, SlotSet, Times, UnixMs};
 use binlog::{Log, ReadError, Records, Step};
 use scanner::Scanner;
-use wire::record::{self, NewestStamps};
+use wire::record::{self, NewestStamps, Stamp};
 
-use crate::entry::Translator;
 use crate::message::{Ask, Gap, Part, Place, Start};
 
 /// What the executor knows about its log when it takes an [`Ask`].
@@ -45,28 +48,70 @@ impl LogState {
         may_skip.then_some(Place { op, stamp: stamps.of_any.0 })
     }
 
-    fn trimmed(&self) -> Failure {
-        Failure::Gap(format!("the log of {} no longer has the changes after this ID", self.shard))
-    }
-
     fn diverged(&self) -> Failure {
-        Failure::Gap(format!("{} has lost changes that this ID includes", self.shard))
+        Failure::diverged(self.shard)
     }
 }
 
 enum Failure {
     Gap(String),
+    /// The log begins after the asker's position.
+    Trimmed,
     /// The same question may get an answer later.
     NotYet,
 }
 
-/// Reads the log. Blocks on the disk.
-pub fn scan(log: &Log, state: &LogState, ask: &Ask) -> Part {
+/// Reads the log. Blocks on the disk. `backlogs`: `None` if no worker can bring the archive.
+pub fn scan(log: &Log, backlogs: Option<&Backlogs>, state: &LogState, ask: &Ask) -> Part {
     let reader = Reader { log, state, ask };
-    match reader.locate().and_then(|place| reader.read(place)) {
-        Ok(part) => part,
-        Err(Failure::Gap(why)) => Part { gap: Some(Gap(why)), ..state.part() },
-        Err(Failure::NotYet) => state.part(),
+    let read = match (reader.locate(), backlogs) {
+        // A log that begins with the first op has all that an archive could have.
+        (Err(Failure::Trimmed), Some(backlogs)) if reader.oldest() > 1 => {
+            reader.read_backlog(backlogs)
+        }
+        (located, _) => located.and_then(|place| reader.read(place)),
+    };
+    read.unwrap_or_else(|failure| failure.answer(state.shard, state.part()))
+}
+
+/// The answer for a shard that is gone, from its archive. `end`: the stamp of the shard's last change.
+pub fn scan_former(
+    backlogs: &Backlogs,
+    (shard, end): (ShardId, Stamp),
+    times: Times,
+    ask: &Ask,
+) -> Part {
+    let part = Part { changed: end.0, ..Part::default() };
+    let read = backlogs.scan((shard, times), ask, u64::MAX, |scanner, _| {
+        let part = scanner.finish(part.clone());
+        let is_done = part.reached.is_some_and(|place| place.stamp >= end.0);
+        Ok((part, is_done))
+    });
+    read.unwrap_or_else(|failure| failure.answer(shard, part))
+}
+
+/// The time up to which the log has lost its changes, or loses them soon. Blocks on the disk.
+pub fn expiring_until(log: &Log) -> Option<UnixMs> {
+    let op = log.expiring().or(log.oldest().filter(|oldest| *oldest > OpId::FIRST))?;
+    let Step::Records(records) = log.cursor(op).next(Duration::ZERO).ok()? else { return None };
+    let first = record::checked(records.bytes()).next()?;
+    Some(first.head.dated_label().stamp.time())
+}
+
+impl Failure {
+    fn diverged(shard: ShardId) -> Failure {
+        Failure::Gap(format!("{shard} has lost changes that this ID includes"))
+    }
+
+    fn answer(self, shard: ShardId, part: Part) -> Part {
+        let why = match self {
+            Failure::Gap(why) => why,
+            Failure::Trimmed => {
+                format!("neither the log of {shard} nor an archive has the changes after this ID")
+            }
+            Failure::NotYet => return part,
+        };
+        Part { gap: Some(Gap(why)), ..part }
     }
 }
 
@@ -77,10 +122,14 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    fn oldest(&self) -> u64 {
+        self.log.oldest().map_or(self.state.newest.0 + 1, OpId::get)
+    }
+
     /// The record after which the changes begin that the asker lacks.
     fn locate(&self) -> Result<Place, Failure> {
         let Reader { state, ask, .. } = self;
-        let oldest = self.log.oldest().map_or(state.newest.0 + 1, OpId::get);
+        let oldest = self.oldest();
         let found = match ask.start {
             Start::After(place) if place.op > state.newest.0 => return Err(state.diverged()),
             Start::After(place) if place.op > state.held => return Err(Failure::NotYet),
@@ -94,7 +143,7 @@ impl Reader<'_> {
             None if state.held < oldest.max(state.opened.0).min(state.newest.0) => {
                 Err(Failure::NotYet)
             }
-            None => Err(state.trimmed()),
+            None => Err(Failure::Trimmed),
         }
     }
 
@@ -126,13 +175,32 @@ impl Reader<'_> {
 
     fn read(&self, start: Place) -> Result<Part, Failure> {
         let Reader { state, ask, .. } = self;
-        let translator =
-            Translator { patterns: &ask.patterns, shard: state.shard, times: state.times };
-        let mut scanner = Scanner::new(ask, translator, start);
+        let mut scanner = Scanner::new(ask, (state.shard, state.times), start);
+        self.read_on(&mut scanner, start)?;
+        Ok(scanner.finish(state.part()))
+    }
+
+    /// Reads the backlog, and then the log if the log follows without a hole.
+    fn read_backlog(&self, backlogs: &Backlogs) -> Result<Part, Failure> {
+        let Reader { state, ask, .. } = self;
+        let oldest = self.oldest();
+        backlogs.scan((state.shard, state.times), ask, state.held, |mut scanner, end| {
+            if let Some(end) = end.filter(|end| end.op + 1 >= oldest) {
+                self.read_on(&mut scanner, end)?;
+            }
+            let part = scanner.finish(state.part());
+            let is_done = part.reached.is_some_and(|place| place.op + 1 >= oldest);
+            Ok((part, is_done))
+        })
+    }
+
+    /// Passes the held records after `start` to the scanner, until the scanner has enough.
+    fn read_on(&self, scanner: &mut Scanner<'_>, start: Place) -> Result<(), Failure> {
+        let state = self.state;
         // The record of the start shows whether the log is still the same log.
         let has_start = self.log.oldest().is_some_and(|oldest| oldest.get() <= start.op);
         let mut cursor = self.cursor(start.op + u64::from(!has_start));
-        'log: while cursor.position().get() <= state.held {
+        while cursor.position().get() <= state.held {
             let records = self.records_from(&mut cursor)?;
             for record in record::checked(records.bytes()) {
                 let op = record.head.opid.get();
@@ -141,11 +209,11 @@ impl Reader<'_> {
                         return Err(state.diverged());
                     }
                 } else if op > state.held || scanner.push(&record).is_break() {
-                    break 'log;
+                    return Ok(());
                 }
             }
         }
-        Ok(scanner.finish(state.part()))
+        Ok(())
     }
 
     fn cursor(&self, op: u64) -> binlog::Cursor {

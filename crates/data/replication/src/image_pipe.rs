@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use base::Position;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
+use wire::record::Stamp;
 
 const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_MAX: usize = 4;
@@ -131,6 +132,8 @@ impl ImageSource {
 pub struct OrderedImage {
     pub source: ImageSource,
     pub position: Position,
+    /// The stamp of the op at that position.
+    pub stamp: Stamp,
     /// The length of a file. For a pipe, the memory of the node's data.
     pub bytes: u64,
 }

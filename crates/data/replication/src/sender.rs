@@ -346,7 +346,7 @@ impl<W: Write> Sender<W> {
         // Before the order, so that the log after the image stays.
         let consumer = self.log.register_consumer(self.log.position().opid);
         let pending = self.checkpoints.order_stream();
-        let OrderedImage { mut source, position, bytes } = loop {
+        let OrderedImage { mut source, position, bytes, .. } = loop {
             let (done, total) = self.checkpoints.progress();
             self.wait_on(SyncProgress::new(SyncStage::Walking, done, total))?;
             if let Some(outcome) = pending.wait(HEARTBEAT) {

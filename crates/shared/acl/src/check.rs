@@ -118,11 +118,32 @@ pub fn may_use_prefix<A: Arguments + ?Sized>(
     args: &A,
     (prefix, flag): (&[u8], KeyFlag),
 ) -> bool {
+    let wanted = KeyUse::of(KeyFlags::of(&[flag]));
+    allows_with(user, db, spec, args, |selector| selector.allows_every_key(prefix, wanted))
+}
+
+/// Whether one selector allows both the command and reading a key that the command does not name (a change feed).
+pub fn may_read_key<A: Arguments + ?Sized>(
+    user: &User,
+    (db, key): (u16, &[u8]),
+    spec: &CommandSpec,
+    args: &A,
+) -> bool {
+    let wanted = KeyUse::of(KeyFlags::of(&[KeyFlag::Access]));
+    allows_with(user, Some(db), spec, args, |selector| selector.allows_key(key, wanted))
+}
+
+fn allows_with<A: Arguments + ?Sized>(
+    user: &User,
+    db: Option<u16>,
+    spec: &CommandSpec,
+    args: &A,
+    allows_more: impl Fn(&Selector) -> bool,
+) -> bool {
     let mut keys = None;
     user.is_unrestricted()
         || user.selectors().iter().any(|selector| {
-            selector.allows_every_key(prefix, KeyUse::of(KeyFlags::of(&[flag])))
-                && check_selector(selector, db, spec, args, &mut keys).is_ok()
+            allows_more(selector) && check_selector(selector, db, spec, args, &mut keys).is_ok()
         })
 }
 

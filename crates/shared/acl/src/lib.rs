@@ -25,7 +25,7 @@ mod user;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use check::{Denial, check, may_read_every_key, may_use_prefix};
+pub use check::{Denial, check, may_read_every_key, may_read_key, may_use_prefix};
 pub use instance::{changed_rules, users_of_instance};
 pub use log::{AclLog, Context, Denials, Incident, LogEntry, Reason};
 pub use password::hash_password;

@@ -236,6 +236,8 @@ pub enum TransferTask {
     Delete { store: String, id: String },
     /// Brings keys of a running instance to what they were. Answer: [`KeysOutcome`].
     Keys { store: String, plan: Box<RecoveryPlan>, keys: KeysRequest, nodes: Vec<TargetNode> },
+    /// Lasts as long as the reader of the feed needs the archive. Answer: `bool`, whether this store has the records.
+    SendLog(Box<super::SendLog>),
     /// Checks both sides of a migration. `nodes` is empty for a new instance. Answer: [`Survey`](super::Survey).
     Survey {
         server: Box<super::OldServer>,

@@ -90,7 +90,7 @@ pub use endpoint::{
 };
 pub use error::{ApiError, ErrorCode};
 pub use event::{Candidate, Cause, Event, EventKind, MoveRecord, PhaseTiming, Sample};
-pub use feed::{CreateFeed, FeedGroupStatus, FeedStatus};
+pub use feed::{CreateFeed, FeedGroupStatus, FeedStatus, SendLog};
 pub use global::{
     ChangeGlobal, ChannelStatus, CreateGlobal, GlobalConflict, GlobalHealth, GlobalInvite,
     GlobalStatus, GlobalToken, HealthConditions, JoinGlobal, KeyDifference, LeaveGlobal,

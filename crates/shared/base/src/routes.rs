@@ -19,6 +19,20 @@ pub struct Routes {
     /// Slots that are being copied to another shard. At the end the one that has them holds commands on them for a moment.
     #[serde(default, skip_serializing_if = "SlotSet::is_empty")]
     pub moving: SlotSet,
+    /// Only with change feeds, which read the logs of these shards, too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former: Vec<FormerRoute>,
+}
+
+/// A shard that has given all its slots away.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct FormerRoute {
+    pub shard: ShardId,
+    /// The stamp of the shard's last change. `None`: its master has not reported that stamp yet.
+    pub last_change: Option<u64>,
+    /// The shard is removed, so only an archive has its log.
+    pub is_gone: bool,
+    pub master: Option<NodeRoute>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -49,6 +63,6 @@ impl Routes {
 
     /// Whether both say the same.
     pub fn is_same(&self, other: &Routes) -> bool {
-        self.shards == other.shards && self.moving == other.moving
+        self.shards == other.shards && self.moving == other.moving && self.former == other.former
     }
 }

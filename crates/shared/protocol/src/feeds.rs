@@ -1,15 +1,15 @@
 //! Change feeds as both planes know them: the parameter `feeds`, and the state that a master reports.
 //!
 //! ```text
-//!   orders@1799000000000=order:*,cart:* users=user:*
-//!   name   begins at     patterns       a second feed, which begins with the log
+//!   orders@1799000000000=order:*,cart:* users+snapshot=user:*
+//!   name   begins at     patterns       a second feed, whose readers begin with the present keys
 //! ```
 
 use std::fmt;
 use std::str::FromStr;
 
-use base::UnixMs;
 use base::patterns::selects;
+use base::{Position, ShardId, UnixMs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,10 @@ use serde::{Deserialize, Serialize};
 pub const KEY_PREFIX: &str = "pollux:feed:";
 /// The version of the format of entries, which each entry has in its field `v`.
 pub const ENTRY_VERSION: &str = "1";
+/// The second number of an ID has this bit if the entry belongs to a snapshot.
+pub const SNAPSHOT_BIT: u32 = 62;
 
+const SNAPSHOT: &str = "+snapshot";
 const FEEDS_MAX: usize = 16;
 const PATTERNS_MAX: usize = 32;
 const NAME_BYTES_MAX: usize = 64;
@@ -31,6 +34,8 @@ pub struct Feed {
     /// The feed has the changes from this time on. 0: from the first op of the log.
     pub since: UnixMs,
     pub patterns: Vec<String>,
+    /// A reader at the beginning of the feed gets the present keys first.
+    pub has_snapshot: bool,
 }
 
 impl Feed {
@@ -58,7 +63,7 @@ impl Feed {
         if since.0 > SINCE_MS_MAX {
             return Err(format!("the feed '{name}' begins too late: give Unix milliseconds"));
         }
-        Ok(Feed { name: name.to_owned(), since, patterns })
+        Ok(Feed { name: name.to_owned(), since, patterns, has_snapshot: false })
     }
 
     /// The stream that clients read.
@@ -124,10 +129,12 @@ impl FromStr for Feeds {
         for word in text.split_whitespace() {
             let (head, patterns) =
                 word.split_once('=').ok_or("write a feed as NAME=PATTERN, such as users=user:*")?;
+            let (head, has_snapshot) =
+                head.strip_suffix(SNAPSHOT).map_or((head, false), |it| (it, true));
             let (name, since) = head.split_once('@').unwrap_or((head, "0"));
             let since = since.parse().map_err(|_| "the time after '@' is in Unix milliseconds")?;
             let patterns = patterns.split(',').map(str::to_owned).collect();
-            feeds.insert(Feed::new(name, UnixMs(since), patterns)?)?;
+            feeds.insert(Feed { has_snapshot, ..Feed::new(name, UnixMs(since), patterns)? })?;
         }
         Ok(feeds)
     }
@@ -135,9 +142,10 @@ impl FromStr for Feeds {
 
 impl fmt::Display for Feeds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words = self.iter().map(|Feed { name, since, patterns }| match since.0 {
-            0 => format!("{name}={}", patterns.join(",")),
-            since => format!("{name}@{since}={}", patterns.join(",")),
+        let words = self.iter().map(|Feed { name, since, patterns, has_snapshot }| {
+            let since = if since.0 == 0 { String::new() } else { format!("@{}", since.0) };
+            let snapshot = if *has_snapshot { SNAPSHOT } else { "" };
+            format!("{name}{since}{snapshot}={}", patterns.join(","))
         });
         f.write_str(&Vec::from_iter(words).join(" "))
     }
@@ -161,14 +169,56 @@ pub struct FeedGroup {
     pub error: Option<String>,
 }
 
+/// What a master reports about its log for the sake of feeds.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct FeedLog {
+    /// The log has lost its changes up to this time, or loses them soon.
+    pub expiring_until: Option<UnixMs>,
+    /// The stamp of the oldest position among the readers whose home is this master.
+    pub oldest_reader: Option<u64>,
+    /// Of a shard without slots.
+    pub end: Option<LogEnd>,
+    pub wants: Vec<ArchiveWant>,
+}
+
+/// The end of the changes of a shard that has given all its slots away.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LogEnd {
+    /// The version of the routes by which the shard has no slots.
+    pub routes: u64,
+    /// The stamp of the last change.
+    pub last_change: u64,
+    /// An op after that change, which no failover loses.
+    pub position: Position,
+}
+
+/// A reader needs the archive of a shard. A worker answers with `POLLUX ARCHIVE`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveWant {
+    pub id: u64,
+    pub shard: ShardId,
+    /// The worker begins with the last record that is not newer than this stamp.
+    pub after: u64,
+}
+
+impl ArchiveWant {
+    /// `POLLUX ARCHIVE <id> NONE <after>`: no archive has the records.
+    pub const NONE: &str = "NONE";
+    /// The replies to `POLLUX ARCHIVE <id> <records>`. An error says that the records belong to another history.
+    pub const MORE: &str = "MORE";
+    pub const WAIT: &str = "WAIT";
+    pub const OVER: &str = "OVER";
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn feeds_are_read_and_printed_in_the_order_of_their_names() {
-        let feeds: Feeds = " users=user:*\torders@17=order:*,a=b@c ".parse().unwrap();
-        assert_eq!(feeds.to_string(), "orders@17=order:*,a=b@c users=user:*");
+        let feeds: Feeds = " users+snapshot=user:*\torders@17=order:*,a=b@c ".parse().unwrap();
+        assert_eq!(feeds.to_string(), "orders@17=order:*,a=b@c users+snapshot=user:*");
         let orders = feeds.of_key(b"pollux:feed:orders").unwrap();
         assert!(
             orders.selects(b"order:7") && orders.selects(b"a=b@c") && !orders.selects(b"user:1")

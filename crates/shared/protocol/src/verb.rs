@@ -46,6 +46,8 @@ verbs! {
     Lease = "LEASE", Role = "ROLE", Fence = "FENCE", Unfence = "UNFENCE", Moves = "MOVES",
     Source = "SOURCE", Resync = "RESYNC", Scrub = "SCRUB", Keep = "KEEP", Settled = "SETTLED",
     TopKeys = "TOPKEYS", Client = "CLIENT",
+    // From a worker to a node: see `crate::feeds::ArchiveWant`.
+    Archive = "ARCHIVE",
     // From an agent or a config server to a node: see `crate::global::Call`.
     Global = "GLOBAL",
     // For tests.

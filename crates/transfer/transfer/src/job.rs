@@ -158,6 +158,7 @@ fn do_task(
             }
             Ok(answer(()))
         }
+        TransferTask::SendLog(task) => crate::send_log::send(order, task).map(answer),
         TransferTask::Survey { server, only_use: true, .. } => {
             crate::migrate::survey_use(server).map(answer).map_err(TransferError::Refused)
         }

@@ -3,6 +3,7 @@
 //! ```text
 //!   binlog/ of a node --Archiver--> Store --rebuild--> binlog/ of a new node
 //!                                     |----keys------> masters of a running instance
+//!                                     |----send_log--> a master, for the readers of a feed
 //!                                     '----export----> dump.rdb
 //!   a source <------migrate------> masters of a running instance
 //!   pollux transfer (worker) --a process for each job--> pollux transfer --job
@@ -39,6 +40,7 @@ mod rebuild;
 mod records;
 mod restore;
 mod retention;
+mod send_log;
 mod settings;
 mod store;
 mod subset;

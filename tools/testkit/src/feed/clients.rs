@@ -1,6 +1,7 @@
 //! A writer, an XREAD client and two consumers of a group, which all survive failures of the server.
 //!
 //! The readers drop a batch at random, before or after they have applied it, and come back on a new connection.
+//! Sometimes the XREAD client loses its copy, too, and begins again at the ID `0`.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,6 +19,8 @@ const WRITE_PAUSE: Duration = Duration::from_millis(1);
 const CONNECT_PAUSE: Duration = Duration::from_millis(20);
 /// The share of batches at which a reader dies.
 const DEATH_PERCENT: u64 = 4;
+/// The share of those deaths after which the XREAD client has no copy.
+const LOSS_PERCENT: u64 = 10;
 
 #[derive(Debug)]
 pub struct Clients<C> {
@@ -130,6 +133,9 @@ impl<C: Fn() -> io::Result<Client> + Sync> Clients<C> {
             let entries = Entry::all_of(&call(client, &line)?)?;
             let Some(last) = entries.last() else { continue };
             if self.dies(random) {
+                if random.chance(LOSS_PERCENT) {
+                    (*lock(&self.copies[0]), *position) = (Copy::default(), "0".to_owned());
+                }
                 break;
             }
             let changes = entries.iter().filter(|entry| entry.get("op") != b"progress");

@@ -10,6 +10,9 @@ use crate::client::{Client, Response};
 
 type Bytes = Vec<u8>;
 
+/// Stands for the items that a Bloom filter had in a snapshot.
+const UNKNOWN_ITEMS: &[u8] = b"?";
+
 #[derive(Clone, PartialEq, Debug)]
 enum Value {
     String(Bytes),
@@ -47,6 +50,7 @@ impl Copy {
         *self.ops.entry(op.to_string()).or_default() += 1;
         match &*op {
             "flushall" | "flushdb" => self.values.clear(),
+            "snapshot-end" => {}
             "del" => _ = self.values.remove(&key),
             "rename" | "copy" => {
                 let from = entry.get("from");
@@ -164,6 +168,7 @@ fn change(value: &mut Value, op: &str, entry: &Entry) -> bool {
         ("json.edit", Value::Json(json)) => {
             listed().for_each(|step| edit(json, &serde_json::from_slice(&step).expect("JSON")));
         }
+        ("reload", Value::Bloom(added)) => *added = BTreeSet::from([UNKNOWN_ITEMS.to_vec()]),
         ("bf.create", _) => *value = Value::Bloom(listed().collect()),
         ("bf.add", Value::Bloom(added)) => added.extend(listed()),
         _ => panic!("{} does not fit {}", entry.line(), shown(Some(&(value.clone(), false)))),
@@ -247,9 +252,13 @@ fn read(client: &mut Client, key: &str, copied: Option<&Value>) -> io::Result<Op
             };
             let words = String::from_utf8_lossy(&Vec::from_iter(added.iter().cloned()).join(&b' '))
                 .into_owned();
-            let has_all = items(&ask("BF.MEXISTS", &words)?)
-                .is_some_and(|it| !it.contains(&Response::Integer(0)));
-            let is_equal = has_all && ask("BF.CARD", "")? == Response::Integer(added.len() as i64);
+            let found = ask("BF.MEXISTS", &words)?;
+            let mut found = items(&found).unwrap_or_default().iter().zip(added);
+            let has_all =
+                found.all(|(it, item)| *it == Response::Integer(1) || item == UNKNOWN_ITEMS);
+            let is_equal = has_all
+                && (added.contains(UNKNOWN_ITEMS)
+                    || ask("BF.CARD", "")? == Response::Integer(added.len() as i64));
             Some(Value::Bloom(if is_equal { added.clone() } else { BTreeSet::new() }))
         }
         _ => None,

@@ -1,14 +1,19 @@
-//! Readers rebuild an instance from its change feed alone, while the instance grows, fails over and regroups its keys.
+//! Readers rebuild an instance from its change feed alone, while the instance is scaled, fails over and regroups its keys.
 //!
-//! The operation has its own instance, because the storm's instance also shrinks and migrates, which a feed refuses.
+//! Beside the readers of `testkit::feed`, `pollux changes` runs as a process that is killed after a few seconds.
+//! It runs only between some steps, so it needs the archives of shards that are gone by then.
+//!
+//! The operation has its own instance, because the storm's instance also migrates, which a feed refuses.
 
 use std::io;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use api::Bytes;
+use serde_json::Value;
 use testkit::client::Client;
 use testkit::cluster::list;
-use testkit::feed::{Clients, PATTERN};
+use testkit::feed::{Clients, Copy, Entry, PATTERN};
 
 use super::Storm;
 use super::operations::{erase, failover_of};
@@ -25,7 +30,7 @@ pub(super) fn run(operator: &mut Operator<'_>, port: u16) -> Result<()> {
     let durability = operator.random.pick(&["async", "sync"]);
     let line = format!(
         "instance create {INSTANCE} --port {port} --edition cluster --shards 1 --replicas 1 --durability {durability} \
-         --set protected-mode=no --set keep-together-auto=no --set feeds=all={PATTERN}"
+         --set protected-mode=no --set keep-together-auto=no --set feeds=all+snapshot={PATTERN}"
     );
     operator.storm.log(format_args!("pollux {line}"));
     operator.insist(|operator| {
@@ -34,6 +39,7 @@ pub(super) fn run(operator: &mut Operator<'_>, port: u16) -> Result<()> {
     })?;
     let storm = operator.storm;
     let clients = operator.wait(|_| Ok(Clients::new("all", move || connect(storm, port))?))?;
+    let mut process = Process { position: "0".to_owned(), ..Process::default() };
     clients.beside(operator.random.next_u64() >> 1, || {
         let mut shards = 1;
         for _ in 0..STEPS {
@@ -42,25 +48,36 @@ pub(super) fn run(operator: &mut Operator<'_>, port: u16) -> Result<()> {
                 ensure!(clients.counts().0 >= before + WRITES, "no writes");
                 Ok(())
             })?;
+            if operator.random.chance(50) {
+                process.live(operator)?;
+            }
             step(operator, &mut shards)?;
         }
         let _paused = clients.pause();
-        operator.wait(|_| Ok(clients.compare()?))
+        operator.wait(|_| Ok(clients.compare()?))?;
+        operator.wait(|operator| {
+            process.live(operator)?;
+            let differences = process.copy.differences(&mut connect(storm, port)?)?;
+            ensure!(differences.is_empty(), "by `pollux changes`, {}", differences.join("\n"));
+            Ok(())
+        })
     })?;
     let (writes, deaths) = clients.counts();
     storm.log(format_args!(
-        "both copies equal {INSTANCE}: {writes} writes, {deaths} deaths of readers"
+        "three copies equal {INSTANCE}: {writes} writes, {deaths} deaths of readers, {} kills, {} snapshots",
+        process.kills,
+        process.copy.ops.get("flushall").unwrap_or(&0)
     ));
     erase(operator, INSTANCE)
 }
 
 fn step(operator: &mut Operator<'_>, shards: &mut usize) -> Result<()> {
-    match operator.random.between(0, 2) {
-        0 if *shards < SHARDS_MAX => {
-            *shards = operator.random.between(*shards + 1, SHARDS_MAX);
+    match operator.random.between(0, 3) {
+        0 | 1 => {
+            *shards = (*shards + operator.random.between(0, SHARDS_MAX - 2)) % SHARDS_MAX + 1;
             operator.command(&format!("instance scale {INSTANCE} --shards {shards} --yes"))
         }
-        1 => {
+        2 => {
             let groups = operator.random.pick(&["", "in:l*", "in:s*,in:h*", "in:*,pollux:*"]);
             operator.command(&format!("instance set {INSTANCE} keep-together={groups} --yes"))
         }
@@ -70,6 +87,69 @@ fn step(operator: &mut Operator<'_>, shards: &mut usize) -> Result<()> {
             found.cloned().context("the status lacks the instance")
         }),
     }
+}
+
+/// A reader that stores its position with its copy.
+#[derive(Default)]
+struct Process {
+    position: String,
+    copy: Copy,
+    kills: u64,
+}
+
+impl Process {
+    /// Runs `pollux changes` until it is killed, and applies its complete lines.
+    fn live(&mut self, operator: &mut Operator<'_>) -> Result<()> {
+        let terminal = &operator.terminals[*operator.random.pick(&operator.reachable)];
+        let words =
+            ["changes", "all", "--instance", INSTANCE, "--follow", "--from", &self.position];
+        let output =
+            terminal.pollux(&words, Duration::from_secs(operator.random.between(1, 4) as u64));
+        let errors = String::from_utf8_lossy(&output.stderr);
+        ensure!(!errors.contains("FEEDGAP"), "{errors}");
+        self.kills += 1;
+        for line in
+            output.stdout.split_inclusive(|byte| *byte == b'\n').filter(|it| it.ends_with(b"\n"))
+        {
+            let entry = entry_of(&serde_json::from_slice(line)?).context("a line is no entry")?;
+            ensure!(
+                entry.get("op") == b"progress" || self.copy.apply(&entry),
+                "{entry:?} comes late"
+            );
+            self.position = entry.id;
+        }
+        Ok(())
+    }
+}
+
+/// The entry in a line of `pollux changes`. All names in the storm's data are text.
+fn entry_of(line: &serde_json::Map<String, Value>) -> Option<Entry> {
+    let mut pairs = Vec::new();
+    for (name, value) in line {
+        match (name.as_str(), value) {
+            ("fields" | "members", Value::Object(all)) => {
+                pairs
+                    .extend(all.iter().map(|(it, value)| {
+                        (format!("{}:{it}", name.trim_end_matches('s')), value)
+                    }));
+            }
+            ("items", Value::Array(all)) => {
+                pairs.extend(all.iter().map(|it| ("item:".to_owned(), it)))
+            }
+            _ => pairs.push((name.clone(), value)),
+        }
+    }
+    let field = |(name, value): (String, &Value)| match value {
+        Value::Number(number) => Some((name.into_bytes(), number.to_string().into_bytes())),
+        other => Some((
+            name.into_bytes(),
+            serde_json::from_value::<Bytes>(other.clone()).ok()?.to_vec()?,
+        )),
+    };
+    Some(Entry {
+        id: line.get("id")?.as_str()?.to_owned(),
+        fields: pairs.into_iter().map(field).collect::<Option<_>>()?,
+    })
 }
 
 fn connect(storm: &Storm, port: u16) -> io::Result<Client> {

@@ -10,8 +10,8 @@ pub(crate) enum Feed {
     /// Create a change feed, which clients read as the stream pollux:feed:NAME
     #[command(after_help = "Examples:\n  pollux feed create all\n  \
                             pollux feed create orders --keys 'order:*' --keys 'cart:*' --instance shop\n  \
-                            pollux feed create users --keys 'user:*' --from '2h ago'\n\n\
-                            A feed has changes only. For a complete copy, create the feed, and then copy the present keys with SCAN.")]
+                            pollux feed create users --keys 'user:*' --snapshot\n  \
+                            pollux feed create recent --from '2h ago'")]
     Create(Create),
     /// List the feeds of an instance, with the lag of their groups
     #[command(
@@ -55,6 +55,9 @@ pub(crate) struct Create {
     /// Begin at this time in the past: '2026-12-21 10:00:05', '2h ago' [default: now]
     #[arg(long, value_name = "TIME")]
     pub(crate) from: Option<Moment>,
+    /// Give each reader that begins at the ID 0 the keys of that moment first, and then the changes
+    #[arg(long, conflicts_with = "from")]
+    pub(crate) snapshot: bool,
     #[command(flatten)]
     pub(crate) of: Of,
     #[command(flatten)]

@@ -12,9 +12,9 @@ use crate::terminal;
 
 pub(crate) async fn feed(command: Feed) -> Result<()> {
     match command {
-        Feed::Create(Create { name, keys, from, of, at }) => {
+        Feed::Create(Create { name, keys, from, snapshot, of, at }) => {
             let from_ms = from.map(|Moment(time)| time);
-            let request = CreateFeed { name, patterns: keys, from_ms, snapshot: false };
+            let request = CreateFeed { name, patterns: keys, from_ms, snapshot };
             let feed = connect(&at)?.create_feed(&of.instance, &request).await?;
             let FeedStatus { name, key, warnings, .. } = &feed;
             let text = format!(
@@ -60,6 +60,7 @@ fn list_text(instance: &str, feeds: &[FeedStatus]) -> String {
     let mut warnings = Vec::new();
     for feed in feeds {
         let since = match feed.since_ms.0 {
+            _ if feed.snapshot => "a snapshot".to_owned(),
             0 => "the start of the log".to_owned(),
             _ => Moment(feed.since_ms).to_string(),
         };
@@ -75,8 +76,15 @@ fn list_text(instance: &str, feeds: &[FeedStatus]) -> String {
             let (consumers, pending) = (group.consumers.to_string(), group.pending.to_string());
             let cells = [&group.name, &consumers, &pending, &lag, &group.position];
             table.add_row(head.iter().chain(cells));
-            warnings.extend(group.error.iter().map(|error| {
-                format!("group {} of feed {} cannot read on: {error}", group.name, feed.name)
+            let troubles =
+                [("cannot read on", &group.error), ("loses its position soon", &group.risk)];
+            warnings.extend(troubles.into_iter().filter_map(|(what, why)| {
+                Some(format!(
+                    "group {} of feed {} {what}: {}",
+                    group.name,
+                    feed.name,
+                    why.as_ref()?
+                ))
             }));
         }
         for warning in &feed.warnings {

@@ -12,6 +12,7 @@ pub(crate) mod autoscaling;
 pub(crate) mod backup;
 pub(crate) mod cutover;
 pub(crate) mod erase;
+pub(crate) mod feed_archives;
 pub(crate) mod global;
 pub(crate) mod lost_shard;
 pub(crate) mod migration;

@@ -70,9 +70,6 @@ pub(super) fn foresee(runner: &Runner, then: usize) -> Option<String> {
     let instance = state.instances.get(name)?;
     let now = state.scalings.get(name).map_or(instance.shards.len(), |it| it.parts.len());
     let fact = other_shards(name, then, now);
-    if now < then && !instance.feeds().is_empty() {
-        return Some(format!("{fact}: it would keep {then}, because it has a change feed"));
-    }
     (now != then).then(|| format!("{fact}: it would be scaled to {now} afterwards"))
 }
 

@@ -76,10 +76,8 @@ async fn delete(
 
 fn new_feed(request: CreateFeed) -> Result<Feed, ApiError> {
     let CreateFeed { name, mut patterns, from_ms, snapshot } = request;
-    if snapshot {
-        return Err(invalid(
-            "a snapshot is not available yet: create the feed, and then copy the present keys with SCAN",
-        ));
+    if snapshot && from_ms.is_some() {
+        return Err(invalid("a feed begins at a time or with a snapshot, not both"));
     }
     let now = clock::unix_ms();
     if from_ms.is_some_and(|from| from > now) {
@@ -90,7 +88,8 @@ fn new_feed(request: CreateFeed) -> Result<Feed, ApiError> {
     if patterns.is_empty() {
         patterns.push("*".to_owned());
     }
-    Feed::new(&name, from_ms.unwrap_or(now), patterns).map_err(invalid)
+    let feed = Feed::new(&name, from_ms.unwrap_or(now), patterns).map_err(invalid)?;
+    Ok(Feed { has_snapshot: snapshot, ..feed })
 }
 
 /// Commits an edit of the feeds. Returns a warning if a process has not applied the edit.

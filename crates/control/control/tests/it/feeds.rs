@@ -110,7 +110,7 @@ async fn a_feed_is_refused_with_the_reason() {
         (named("a:b"), "letters, digits"),
         (CreateFeed { patterns: vec!["x b=*".into()], ..named("a") }, "no space"),
         (CreateFeed { from_ms: Some(now().plus_ms(3_600_000)), ..named("a") }, "future"),
-        (CreateFeed { snapshot: true, ..named("a") }, "copy the present keys with SCAN"),
+        (CreateFeed { snapshot: true, from_ms: Some(now()), ..named("a") }, "not both"),
     ] {
         check(client.create_feed(NAME, &request).await, ErrorCode::Invalid, expect);
     }

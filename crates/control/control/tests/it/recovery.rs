@@ -181,6 +181,7 @@ impl Site {
             }
             TransferTask::Probe { store } => json!(store.contains("key-file").then_some("01")),
             TransferTask::Survey { .. } => unreachable!("nothing is migrated"),
+            TransferTask::SendLog(_) => unreachable!("there is no feed"),
             TransferTask::ProbeShared { .. } => unreachable!("there is one host"),
             TransferTask::Measure { plan, .. } => {
                 let usage = api::Usage { data_bytes: 40 << 20, keys: 10, ..api::Usage::default() };

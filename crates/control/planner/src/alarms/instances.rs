@@ -268,10 +268,19 @@ pub(super) fn feed_lags(scene: &Scene<'_>) -> Vec<Sign> {
     scene.instances().filter_map(sign).collect()
 }
 
+pub(super) fn feed_at_risk(scene: &Scene<'_>) -> Vec<Sign> {
+    feed_signs(scene, |group| Some(format!("loses its position soon: {}", group.risk.as_ref()?)))
+}
+
 pub(super) fn feed_broken(scene: &Scene<'_>) -> Vec<Sign> {
+    feed_signs(scene, |group| Some(format!("cannot read on: {}", group.error.as_ref()?)))
+}
+
+/// One sign for an instance, which names the first group that has the trouble.
+fn feed_signs(scene: &Scene<'_>, trouble: fn(&FeedGroupStatus) -> Option<String>) -> Vec<Sign> {
     let sign = |instance: &InstanceStatus| {
         let message = feed_groups(scene, &instance.name).into_iter().find_map(|(feed, group)| {
-            Some(format!("group {} of feed {feed} cannot read on: {}", group.name, group.error?))
+            Some(format!("group {} of feed {feed} {}", group.name, trouble(&group)?))
         });
         Some(Sign::of_instance(&instance.name, message?))
     };

@@ -212,9 +212,19 @@ pub const RULES: &[Rule] = &[
         seconds: 5,
         over_seconds: 60,
         about: "a group of a change feed has not acknowledged a change that is {} old",
-        means: "The copy that the group keeps is out of date. The group loses its position when the log is no longer kept.",
+        means: "The copy that the group keeps is out of date.",
         advice: "`pollux feed list --instance NAME` shows the groups. Start their consumers, or remove a group with XGROUP DESTROY.",
         look: instances::feed_lags,
+        ..PLAIN
+    },
+    Rule {
+        name: "feed-at-risk",
+        seconds: 5,
+        over_seconds: 60,
+        about: "a group of a change feed needs the oldest quarter of the log and of the archive",
+        means: "Unless the group reads on, it loses its position, and must copy the data again.",
+        advice: "Start its consumers. To keep more, raise `log-consumer-bytes-max` and `log-retention-seconds`, or the window of `pollux backup policy`.",
+        look: instances::feed_at_risk,
         ..PLAIN
     },
     Rule {
@@ -223,7 +233,7 @@ pub const RULES: &[Rule] = &[
         over_seconds: 60,
         about: "a group of a change feed cannot read on",
         means: "The consumers of the group get errors instead of changes.",
-        advice: "The message names the cause. After FEEDGAP, move the group to `$` with XGROUP SETID, and copy the data again.",
+        advice: "The message names the cause. After FEEDGAP, move the group with XGROUP SETID: to `0` for a snapshot, or to `$`.",
         look: instances::feed_broken,
         ..PLAIN
     },

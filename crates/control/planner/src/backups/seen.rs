@@ -247,7 +247,7 @@ impl SeenBackups {
     }
 
     /// The archives of the shard, each with its host.
-    pub(super) fn archives_of(
+    pub(crate) fn archives_of(
         &self,
         shard: ShardId,
     ) -> impl Iterator<Item = (&str, &ArchiveState)> {
@@ -261,6 +261,11 @@ impl SeenBackups {
     pub(super) fn left_archives_of(&self, shard: ShardId) -> impl Iterator<Item = &LeftArchive> {
         let archives = self.reports_of(shard).flat_map(|(_, report)| &report.left);
         archives.filter(move |archive| archive.shard == shard)
+    }
+
+    /// The hosts that have reported an archive of the shard, or a part of one.
+    pub(crate) fn hosts_with(&self, shard: ShardId) -> impl Iterator<Item = &str> {
+        self.reports_of(shard).map(|(host, _)| host)
     }
 
     fn reports_of(&self, shard: ShardId) -> impl Iterator<Item = (&str, &TransferReport)> {
@@ -302,7 +307,7 @@ impl SeenBackups {
     }
 
     /// The archive of the shard that is worth most: it reaches to the present, and back as far as any of these.
-    pub(super) fn archive<'a>(
+    pub(crate) fn archive<'a>(
         &'a self,
         instance: &'a Instance,
         shard: ShardId,

@@ -207,6 +207,7 @@ impl Command {
             Command::AddClientAuthority { .. } | Command::DropClientAuthority => {
                 Capability::InstanceCertificates.into()
             }
+            Command::NoteLogEnd { .. } => Capability::Feeds.into(),
             Command::SetLabels { .. } => Capability::Labels.into(),
             Command::NoteGlobalRemovals { .. } => Capability::GlobalUndo.into(),
             Command::NoteTimedRemovals { .. } => Capability::RemovalTime.into(),

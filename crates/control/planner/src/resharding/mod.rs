@@ -5,7 +5,7 @@
 //!   the taking shard follows closely, and has as many copies in sync (`copies.rs`)?                   --> FenceMove
 //!   it has the last op on the slots?                     --> CommitMove     too late? --> FenceMove(false), again later
 //!   one of the two has another master?                   --> GiveUpMove --> what was copied is removed --> BeginMove
-//!   a shard that is to go has no slots any more?         --> ForgetShard
+//!   a shard that is to go has no slots any more?         --> ForgetShard, when feeds can do without it (`former.rs`)
 //!   a move cannot end?                                   --> GiveUpScaling, see `stall.rs` and `lost_zone.rs`
 //! ```
 //!
@@ -21,6 +21,7 @@
 
 pub(crate) mod balance;
 mod copies;
+mod former;
 mod lost_zone;
 pub mod model;
 mod orders;
@@ -72,6 +73,7 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
         if plan.is_empty() {
             begin(desired, observed, &moves, (&ahead, scaling), now, &mut plan);
         }
+        plan.extend(former::log_ends(desired, observed, instance, now));
         plan.extend(
             finish(desired, observed, instance, scaling, now).into_iter().map(Command::ChangeSlots),
         );
@@ -248,6 +250,8 @@ fn finish(
         shards.filter(|shard| may_go && observed.resharding.empty_ms(shard.id, now) >= FAREWELL_MS);
     let gone =
         gone.filter(|shard| !crate::global::kept_log::is_needed(desired, observed, shard, now));
+    let gone = gone
+        .filter(|shard| former::why_kept(desired, observed, (instance, shard.id), now).is_none());
     let mut plan: Vec<SlotChange> =
         gone.map(|shard| SlotChange::ForgetShard { shard: shard.id, epoch: shard.epoch }).collect();
     let is_left = |left: &Leftover| instance.shards.contains(&left.shard);

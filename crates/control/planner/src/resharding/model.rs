@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Epoch, ShardId, SlotSet};
+use protocol::feeds::LogEnd;
 use serde::{Deserialize, Serialize};
 
 /// A running change of an instance's number of shards.
@@ -52,6 +53,17 @@ pub enum MovePhase {
 pub struct Leftover {
     pub shard: ShardId,
     pub slots: SlotSet,
+}
+
+/// A shard that has given all its slots away while its instance had a change feed. Readers may still need its log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FormerShard {
+    /// The first revision in which the shard had no slots.
+    pub since: u64,
+    /// `None`: the shard's master has not reported the end yet.
+    pub end: Option<LogEnd>,
+    /// The hosts of its nodes, which may have its archive.
+    pub hosts: BTreeSet<String>,
 }
 
 /// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command).

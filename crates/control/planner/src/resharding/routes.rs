@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use api::Edition;
 use base::SlotSet;
-use base::routes::{NodeRoute, Routes, ShardRoute};
+use base::routes::{FormerRoute, NodeRoute, Routes, ShardRoute};
 
 use crate::edition::model::Conversion;
 use crate::state::{Instance, Node, Shard, State};
@@ -89,7 +89,11 @@ fn of_instance(desired: &State, instance: &Instance) -> Option<Routes> {
     if instance.edition != Edition::Cluster {
         // Its nodes may still go by routes of the time when it had proxies.
         let had_proxies = desired.conversions.get(&instance.name) == Some(&Conversion::HadProxies);
-        return had_proxies.then(|| Routes { version, ..Routes::default() });
+        return had_proxies.then(|| Routes {
+            version,
+            former: former(desired, instance),
+            ..Routes::default()
+        });
     }
     // Clients that ask all shards would wait for the master of one that has nothing yet.
     let has_slots = |shard: &&Shard| !shard.slots.is_empty();
@@ -98,7 +102,19 @@ fn of_instance(desired: &State, instance: &Instance) -> Option<Routes> {
         version,
         shards: shards.map(|shard| of_shard(desired, shard)).collect(),
         moving: moving(desired, instance),
+        former: former(desired, instance),
     })
+}
+
+/// A shard that is gone without a known end is left out, so readers that need its log get a gap.
+fn former(desired: &State, instance: &Instance) -> Vec<FormerRoute> {
+    let routes = instance.former_shards.iter().map(|(id, former)| FormerRoute {
+        shard: *id,
+        last_change: former.end.map(|end| end.last_change),
+        is_gone: !desired.shards.contains_key(id),
+        master: desired.shards.get(id).and_then(|shard| of_shard(desired, shard).master),
+    });
+    routes.filter(|it| !it.is_gone || it.last_change.is_some()).collect()
 }
 
 /// Slots that are copied to another shard. Proxies have to know long before the commands on them are held.

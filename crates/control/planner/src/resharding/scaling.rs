@@ -69,7 +69,6 @@ fn change_shards(
     }
     desired.check_may_begin(instance, Feature::Scaling).map_err(|refusal| refusal.to_string())?;
     if !desired.is_scaled_to(instance, wanted.into()) {
-        desired.check_may_shrink(instance, wanted.into()).map_err(|refusal| refusal.to_string())?;
         let (silent, taken) = (BTreeSet::new(), BTreeSet::new());
         let (name, hash_seeds) = (name.clone(), Vec::new());
         let change = SlotChange::SetShards { name, shards: wanted, hash_seeds, silent, taken };

@@ -12,8 +12,8 @@
 use std::collections::BTreeSet;
 
 use api::EventKind;
-use base::Tick;
 use base::text::{lasted, size};
+use base::{ShardId, Tick};
 
 use crate::hosts::silent;
 use crate::instances::fit::{Room, usage_of};
@@ -189,7 +189,7 @@ pub(super) fn why_not(
     has_left.then(|| format!("{} to remove slots that it had before", taker.id))
 }
 
-/// Why slots that should move are not moving.
+/// Why slots that should move are not moving, and why empty shards stay.
 pub(super) fn waits(
     desired: &State,
     observed: &Observed,
@@ -202,6 +202,9 @@ pub(super) fn waits(
         let (giver, taker) = (desired.shards.get(from)?, desired.shards.get(to)?);
         why_not(desired, observed, giver, taker, now)
     };
-    let reasons: BTreeSet<String> = transfers.iter().filter_map(reason).collect();
+    let kept = |id: &ShardId| super::former::why_kept(desired, observed, (instance, *id), now);
+    let leaving = instance.shards.iter().filter(|id| !scaling.parts.contains_key(id));
+    let reasons =
+        BTreeSet::from_iter(transfers.iter().filter_map(reason).chain(leaving.filter_map(kept)));
     reasons.into_iter().take(WAITS_TOLD_MAX).collect()
 }

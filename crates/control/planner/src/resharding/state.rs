@@ -19,10 +19,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Edition, EventKind, SHARDS, shards_text};
 use base::{Epoch, ShardId, SlotSet, UnixMs};
+use protocol::feeds::LogEnd;
 
 use crate::resharding::balance;
-use crate::resharding::model::{Leftover, Move, MovePhase, Scaling, SlotChange};
+use crate::resharding::model::{FormerShard, Leftover, Move, MovePhase, Scaling, SlotChange};
 use crate::state::{Instance, Rejected, State};
+
+/// The former shards that an instance remembers. A reader that needs an older one gets a gap.
+const FORMER_SHARDS_MAX: usize = 256;
 
 impl State {
     /// Whether both shards still have the masters between which the slots are copied.
@@ -112,7 +116,6 @@ impl State {
         if !SHARDS.contains(&wanted) || self.is_scaled_to(instance, shards) {
             return Err(Rejected::Conflict(format!("{name} cannot get {wanted} shards now")));
         }
-        self.check_may_shrink(instance, shards)?;
         let missing = shards.saturating_sub(before);
         let Some(seeds) = hash_seeds.get(..missing) else {
             return Err(Rejected::Conflict(format!("{name} needs {missing} more shards")));
@@ -188,6 +191,45 @@ impl State {
         slots.iter().for_each(|slot| taker.slots.insert(slot));
         self.moves.remove(&id);
         self.leftovers.insert(id, Leftover { shard: from, slots });
+        self.note_former_shards(from, to);
+        Ok(None)
+    }
+
+    /// After a move: the giver may have become a former shard, and the taker is none.
+    fn note_former_shards(&mut self, giver: ShardId, taker: ShardId) {
+        let Some(instance) = self.instance_of(giver) else { return };
+        let is_former = self.shards[&giver].slots.is_empty() && !instance.feeds().is_empty();
+        if !is_former && !instance.former_shards.contains_key(&taker) {
+            return;
+        }
+        let (name, since) = (instance.name.clone(), self.revision + 1);
+        let former = &mut self.instances.get_mut(&name).expect("found above").former_shards;
+        former.remove(&taker);
+        former.extend(
+            is_former.then_some((giver, FormerShard { since, end: None, hosts: BTreeSet::new() })),
+        );
+        let gone = former.iter().filter(|(id, _)| !self.shards.contains_key(id));
+        let oldest = gone.min_by_key(|(_, it)| it.since).map(|(id, _)| *id);
+        if let Some(oldest) = oldest.filter(|_| former.len() > FORMER_SHARDS_MAX) {
+            former.remove(&oldest);
+        }
+    }
+
+    pub(crate) fn note_log_end(
+        &mut self,
+        (id, epoch): (ShardId, Epoch),
+        end: LogEnd,
+    ) -> Result<Option<u64>, Rejected> {
+        let shard = self.shard_in(id, epoch)?.clone();
+        let hosts = shard.nodes.iter().filter_map(|node| Some(self.nodes.get(node)?.host.clone()));
+        let (hosts, instance) = (hosts.collect(), self.instances.get_mut(&shard.instance));
+        match instance.and_then(|it| it.former_shards.get_mut(&id)) {
+            // By older routes, the shard has had slots since.
+            Some(former) if former.since <= end.routes => {
+                (former.end, former.hosts) = (Some(end), hosts)
+            }
+            _ => return Err(Rejected::Conflict(format!("the log of {id} does not end there"))),
+        }
         Ok(None)
     }
 
@@ -265,6 +307,10 @@ impl State {
         self.moves.clear();
         self.leftovers.clear();
         self.scalings.clear();
+        // A former shard that still exists may have had slots since, so its end is unknown.
+        for instance in self.instances.values_mut() {
+            instance.former_shards.retain(|id, _| !self.shards.contains_key(id));
+        }
         self.moves_made += numbers;
     }
 }

@@ -142,6 +142,7 @@ impl State {
             Command::LeaveTimeline { instance, timeline } => {
                 self.leave_timeline(at, instance, *timeline)
             }
+            Command::NoteLogEnd { shard, epoch, end } => self.note_log_end((*shard, *epoch), *end),
             Command::BeginParallelMove { from, to, slots } => {
                 self.begin_move(*from, *to, slots, true)
             }

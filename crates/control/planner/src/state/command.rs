@@ -591,6 +591,13 @@ pub enum Command {
         name: String,
         labels: BTreeMap<String, Option<String>>,
     },
+    /// Where the changes of a [former shard](crate::resharding::model::FormerShard) end.
+    NoteLogEnd {
+        shard: ShardId,
+        epoch: Epoch,
+        #[serde(with = "crate::as_json")]
+        end: protocol::feeds::LogEnd,
+    },
 }
 
 /// What applying a command did.

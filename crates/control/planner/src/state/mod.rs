@@ -64,7 +64,7 @@ use crate::instances::model::{Limits, Settings};
 use crate::migration::model::Migration;
 use crate::operations::model::Operations;
 use crate::placement::model::Proxy;
-use crate::resharding::model::{Leftover, Move, Scaling};
+use crate::resharding::model::{FormerShard, Leftover, Move, Scaling};
 use crate::restore::model::Deleted;
 use crate::upgrades::model::Upgrades;
 use crate::users::model::{AuditState, PeopleState};
@@ -318,6 +318,8 @@ pub struct Instance {
     pub autoscaling: Option<Autoscaling>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_shards: BTreeMap<ShardId, FormerShard>,
     /// Its nodes are being removed; it is forgotten when the last of them is gone.
     pub deleting: bool,
 }

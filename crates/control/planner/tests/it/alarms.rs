@@ -15,6 +15,7 @@
 //!   migration 4000                         the migration beside node-1 has been interrupted for this long, ms
 //!   migration paused                       that migration is paused, and its process reports nothing
 //!   group 700                              node-1 reports a group of the feed `all` that lags this long, s; `group 700 gap`: with an error
+//!   expiring 100                           node-1 reports that its log soon drops the changes that are this old, s
 //! ```
 
 use std::fmt::Write as _;
@@ -36,7 +37,7 @@ use planner::operations::model::{Operation, Outcome, Phase};
 use planner::state::{AdministrationChange, Command, Mismatch, Proposal, State};
 use planner::status::health::report;
 use planner::status::status;
-use protocol::feeds::FeedGroup;
+use protocol::feeds::{FeedGroup, FeedLog};
 use serde_json::{Value, json};
 
 use crate::world::World;
@@ -106,6 +107,13 @@ fn pause_migration(world: &mut World) {
     world.observed.nodes.get_mut(&NodeId(1)).expect("node-1").migration = None;
 }
 
+fn note_expiring(world: &mut World, seconds: &str) {
+    let expiring_until = Some(UnixMs(AT.0 - 1000 * seconds.parse::<u64>().expect("seconds")));
+    let seen = world.observed.nodes.get_mut(&NodeId(1)).expect("node-1");
+    let log = FeedLog { expiring_until, ..FeedLog::default() };
+    seen.state.as_mut().expect("a state").feed_log = Some(Box::new(log));
+}
+
 fn add_group(world: &mut World, seconds: &str, has_gap: bool) {
     let lag_ms = 1000 * seconds.parse::<u64>().expect("seconds");
     let seen = world.observed.nodes.get_mut(&NodeId(1)).expect("node-1");
@@ -147,6 +155,7 @@ impl Scene {
             "compared",
             "migration",
             "group",
+            "expiring",
         ]
         .as_slice();
         let is_own = |line: &&str| line.split(' ').next().is_some_and(|word| own.contains(&word));
@@ -222,6 +231,7 @@ impl Scene {
             ["group", seconds, rest @ ..] => {
                 add_group(&mut self.world, seconds, rest.contains(&"gap"))
             }
+            ["expiring", seconds] => note_expiring(&mut self.world, seconds),
             other => self.add_of_regions(other),
         }
     }

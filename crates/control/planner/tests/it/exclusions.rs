@@ -118,7 +118,7 @@ fn begin(state: &mut State, feature: Feature) -> Result<(), String> {
         Feature::NoDisk => set("persistence", "none"),
         Feature::Backup => order_backup(name),
         Feature::Feeds => set("feeds", "all=*"),
-        Feature::Import | Feature::Loading | Feature::BackupPolicy | Feature::Shrinking => {
+        Feature::Import | Feature::Loading | Feature::BackupPolicy => {
             unreachable!("{feature:?} needs another instance")
         }
     };
@@ -127,8 +127,7 @@ fn begin(state: &mut State, feature: Feature) -> Result<(), String> {
 
 #[test]
 fn each_pair_begins_or_is_refused_with_its_reason_before_anything_changes() {
-    // One shard cannot be removed, so `feeds.rs` tests that feature.
-    let all = || Feature::ALL.into_iter().filter(|it| *it != Feature::Shrinking);
+    let all = || Feature::ALL.into_iter();
     for first in all() {
         let before = instance_with(first);
         for second in all().filter(|it| *it != first && !AT_CREATION.contains(it)) {

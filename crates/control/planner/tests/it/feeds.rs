@@ -2,22 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Ending, RecoveryPlan, ScaleRequest};
-use base::{ClusterId, ShardId, Tick, UnixMs};
+use api::{Ending, RecoveryPlan};
+use base::{ClusterId, Epoch, ShardId, Tick, UnixMs};
 use planner::backups::model::BackupChange;
 use planner::instances::feeds::restore_warning;
 use planner::observed::Observed;
+use planner::reconcile::decide;
 use planner::resharding::model::SlotChange;
-use planner::resharding::scaling;
+use planner::resharding::routes::routes;
 use planner::restore::file::{self, FileLoad};
 use planner::restore::lost;
 use planner::restore::model::ShardChange;
 use planner::restore::recovery::{self, Joined, Wish};
 use planner::state::{Command, Proposal, State};
+use planner::status::status;
+use serde_json::json;
 
 use crate::backups::{discard, halves, restoration, undelete};
 use crate::sharded::world;
 use crate::state::{apply, create};
+use crate::ways_out::{ReportEdit, Shop, check};
 
 const FEEDS: &str = "all=* users@5=user:*,admin:*";
 const RESTARTED: &str = "all@900=* users@900=user:*,admin:*";
@@ -58,19 +62,59 @@ fn feeds_after(state: &mut State, command: impl Into<Command>) -> &str {
     &state.instances["shop"].params["feeds"]
 }
 
-#[test]
-fn a_feed_allows_more_shards_and_excludes_fewer_in_both_orders() {
-    let (why, mut state) = ("the log of a removed shard is not read yet", with_feeds());
-    let fewer = ScaleRequest { shards: Some(2), ..ScaleRequest::default() };
-    assert!(scaling::plan(&state, &state.instances["shop"], &fewer).unwrap_err().contains(why));
-    assert!(refusal(&state, set_shards(2)).contains(why));
-    apply(&mut state, set_shards(4)).expect("more shards");
-    // The new shard may have slots by now.
-    assert!(refusal(&state, set_shards(3)).contains(why));
+/// Scales to two shards, as far as the third shard has no slots.
+fn empty_third_shard(shop: &mut Shop) {
+    shop.apply(set_shards(2));
+    for (to, slots) in [(0, "10923-13652"), (1, "13653-16383")] {
+        let (from, to, slots) = (ShardId(2), ShardId(to), slots.parse().expect("slots"));
+        let (from_epoch, to_epoch, to_version) =
+            (Epoch(1), Epoch(1), shop.state.shards[&to].set_version);
+        let mut change = |change| {
+            shop.apply(Command::ChangeSlots(change));
+            (shop.state.moves_made, shop.state.revision)
+        };
+        let (id, _) = change(SlotChange::BeginMove { from, from_epoch, to, to_epoch, slots });
+        let (_, fence) = change(SlotChange::FenceMove { id, fenced: true });
+        change(SlotChange::CommitMove { id, fence, from_epoch, to_epoch, to_version });
+    }
+}
 
-    let mut state = world();
-    apply(&mut state, set_shards(2)).expect("fewer shards");
-    assert!(refusal(&state, set(&state, &[("feeds", FEEDS)])).contains(why));
+/// Time passes, and the scaling takes its next steps.
+fn scale_on(shop: &mut Shop, ms: u64) {
+    shop.pass(ms);
+    let mut plan = decide(&shop.state, &shop.observed, shop.now);
+    plan.retain(|it| matches!(it, Command::ChangeSlots(_) | Command::NoteLogEnd { .. }));
+    plan.into_iter().for_each(|command| shop.apply(command));
+}
+
+#[test]
+fn feeds_keep_an_empty_shard_until_they_can_do_without_its_log() {
+    let former = |shop: &Shop| routes(&shop.state, "a")["shop"].former.clone();
+    for (window_seconds, waits_for) in [(3600, "its log is archived"), (0, "their readers have")] {
+        let mut shop = Shop::new(&[("feeds", "all=*")]);
+        shop.state.backups.get_or_default("shop".to_owned()).policy.window_seconds = window_seconds;
+        empty_third_shard(&mut shop);
+        let since = shop.state.instances["shop"].former_shards[&ShardId(2)].since;
+        let report = |routes: u64, reader: u64| -> ReportEdit {
+            let end = json!({"routes": routes, "last_change": 50, "position": "1-9"});
+            Box::new(move |_, state| {
+                state["feed_log"] = json!({"end": end, "oldest_reader": reader})
+            })
+        };
+        for (routes, expect) in [(since - 1, None), (since, Some(50))] {
+            shop.told = report(routes, 49);
+            scale_on(&mut shop, 5_000);
+            assert_eq!((former(&shop)[0].last_change, former(&shop)[0].is_gone), (expect, false));
+        }
+        scale_on(&mut shop, 5_000);
+        let shown = status(&shop.state, &shop.observed, shop.now);
+        check(&shown.instances[0].scaling.as_ref().expect("a scaling").waits.join(" "), waits_for);
+        shop.told = report(since, 50);
+        scale_on(&mut shop, 5_000);
+        assert_eq!(former(&shop)[0].is_gone, window_seconds == 0);
+        scale_on(&mut shop, 600_000);
+        assert!(former(&shop)[0].is_gone && former(&shop)[0].master.is_none());
+    }
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use api::{ChangeSpec, HealthWord, HostReport, MetricsReport, Seed};
 use base::{Epoch, NodeId, ShardId, Tick, UnixMs};
-use planner::instances::autoscaling::Sample;
 use planner::instances::fit;
 use planner::instances::model::{Size, SpecChange};
 use planner::observed::Observed;
@@ -25,16 +24,16 @@ use crate::world::CLUSTER;
 const MIB: u64 = 1 << 20;
 const NAME: &str = "shop";
 
-type ReportEdit = Box<dyn Fn(NodeId, &mut Value)>;
+pub(crate) type ReportEdit = Box<dyn Fn(NodeId, &mut Value)>;
 
 /// Three shards with a replica each on the hosts a, b and c. Each shard has 1000 keys, half of them with a deadline, in 40 MiB.
-struct Shop {
-    state: State,
-    observed: Observed,
-    now: Tick,
+pub(crate) struct Shop {
+    pub(crate) state: State,
+    pub(crate) observed: Observed,
+    pub(crate) now: Tick,
     seq: u64,
     /// Changes what a node reports of itself.
-    told: ReportEdit,
+    pub(crate) told: ReportEdit,
     /// A host that does not report, and one whose clock is an hour ahead.
     silent: &'static str,
     ahead: &'static str,
@@ -68,7 +67,7 @@ fn spec(megabytes: u64) -> Command {
 }
 
 impl Shop {
-    fn new(params: &[(&str, &str)]) -> Shop {
+    pub(crate) fn new(params: &[(&str, &str)]) -> Shop {
         let mut state = world();
         for (shard, node) in [(0, 1), (1, 3), (2, 5)] {
             promote(&mut state, shard, node);
@@ -92,12 +91,12 @@ impl Shop {
         shop
     }
 
-    fn apply(&mut self, command: Command) {
+    pub(crate) fn apply(&mut self, command: Command) {
         apply(&mut self.state, command).expect("a good command");
     }
 
     /// Time passes, and then the hosts report their masters.
-    fn pass(&mut self, ms: u64) {
+    pub(crate) fn pass(&mut self, ms: u64) {
         (self.now, self.seq) = (self.now.plus_ms(ms), self.seq + 1);
         for (host, known) in self.state.hosts.iter().filter(|(host, _)| *host != self.silent) {
             let nodes = self.state.nodes_of(host).filter_map(|node| {
@@ -182,7 +181,7 @@ impl Shop {
     }
 }
 
-fn check(found: &str, expect: &str) {
+pub(crate) fn check(found: &str, expect: &str) {
     assert!(found.contains(expect) && found.is_empty() == expect.is_empty(), "{expect:?}: {found}");
 }
 
@@ -304,18 +303,6 @@ fn a_scaling_stops_before_uneven_data_exceeds_the_part_of_a_shard() {
         assert_eq!(shop.take_way_out(), stops, "{moved_mib} MiB");
         let reason = shop.state.scalings[NAME].given_up.clone().unwrap_or_default();
         check(&reason, if stops { "shard-0 would need about 80 MiB" } else { "" });
-    }
-}
-
-#[test]
-fn autoscaling_does_not_shrink_an_instance_with_a_feed() {
-    for (feeds, expect) in [("", true), ("all=*", false)] {
-        let mut shop = Shop::new(&[("feeds", feeds)]);
-        let (name, policy) = (NAME.to_owned(), Some(api::Autoscaling::default()));
-        shop.apply(Command::SetAutoscaling { name, policy, by: String::new() });
-        let Shop { state, observed, now, .. } = &shop;
-        let sample = Sample::of((state, observed, *now), &state.instances[NAME], |_| None);
-        assert_eq!(sample.expect("a sample").may_shrink, expect);
     }
 }
 

@@ -233,6 +233,7 @@ fn instance() -> Instance {
         share_hosts: false,
         autoscaling: None,
         labels: Default::default(),
+        former_shards: Default::default(),
         deleting: false,
     }
 }

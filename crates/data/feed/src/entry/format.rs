@@ -6,23 +6,23 @@ use std::borrow::Cow;
 
 use base::number::format_double;
 use base::patterns::selects;
-use base::{ShardId, Slot, Times, UnixMs};
+use base::{Slot, Times, UnixMs};
 use json::{Change, Changes, Json};
 use protocol::feeds::{ENTRY_VERSION, KEY_PREFIX};
 use wire::bloom::Step;
 use wire::data_type::DataType;
 use wire::effect::{Effect, End, Expiry, Scope, only_key};
 use wire::listpack::Listpack;
-use wire::record::{Flags, Head, Record};
+use wire::record::{Flags, Record};
 use wire::resp::reply::{Protocol, ReplyWriter};
 use wire::stream::node::Node;
 use wire::stream::{IdText, StreamId};
 
-use crate::id;
+use crate::message::{Entries, Span};
 
 /// The type of an entry whose op applies to a key of any type, and of an entry about whole databases.
 const ANY: &str = "any";
-const DATABASE: &str = "database";
+pub(super) const DATABASE: &str = "database";
 
 /// Writes an entry that only moves the reader's position.
 pub fn put_progress(reply: &mut ReplyWriter<'_>, position: StreamId) {
@@ -35,11 +35,41 @@ pub fn put_progress(reply: &mut ReplyWriter<'_>, position: StreamId) {
     reply.bulk(itoa::Buffer::new().format(position.ms).as_bytes());
 }
 
+/// The first and the last entry of a snapshot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SnapshotMark {
+    Begin,
+    End,
+}
+
+impl SnapshotMark {
+    pub(super) fn fields(self, time: UnixMs) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let mut entry = Writer::at_home(&mut bytes, (0, b""), time);
+        match self {
+            SnapshotMark::Begin => entry.begin(DATABASE, "flushall", 1).text("cause", b"snapshot"),
+            SnapshotMark::End => entry.begin(DATABASE, "snapshot-end", 0),
+        };
+        bytes
+    }
+}
+
+/// The entries for records that build the keys of an image. The first record has the number `first`.
+pub fn keys_of_image<'r>(
+    records: impl Iterator<Item = Record<'r>>,
+    first: u64,
+    (patterns, times): (&[String], Times),
+) -> Entries {
+    let (translator, mut bytes) = (Translator { patterns, times }, Vec::new());
+    let spans =
+        records.zip(first..).filter_map(|(it, number)| translator.put(&it, number, &mut bytes));
+    Entries { spans: spans.collect(), bytes }
+}
+
 /// Turns the records of one shard into the entries of one feed.
 #[derive(Debug)]
 pub(crate) struct Translator<'a> {
     pub(crate) patterns: &'a [String],
-    pub(crate) shard: ShardId,
     /// Converts the shard's times to Unix time.
     pub(crate) times: Times,
 }
@@ -49,14 +79,22 @@ impl Translator<'_> {
         self.patterns.iter().any(|it| selects(it, key)) && !key.starts_with(KEY_PREFIX.as_bytes())
     }
 
-    /// Appends the entry of a record, if the feed has one. Returns the entry's lane, which is `None` for several keys.
-    pub(crate) fn put(&self, record: &Record<'_>, out: &mut Vec<u8>) -> Option<u16> {
+    /// Appends the entry of a record, if the feed has one.
+    pub(crate) fn put(&self, record: &Record<'_>, order: u64, out: &mut Vec<u8>) -> Option<Span> {
+        let start = out.len();
+        let lane = self.write(record, out);
+        (out.len() > start).then_some(Span { order, lane, start, end: out.len() })
+    }
+
+    /// Returns the entry's lane, which is `None` for several keys.
+    fn write(&self, record: &Record<'_>, out: &mut Vec<u8>) -> Option<u16> {
         if only_key(record.payload).is_some_and(|key| !self.selects(key)) {
             return None;
         }
         let effect = Effect::decode(record.payload).expect("a log has sound effects");
-        let reply = ReplyWriter::new(out, Protocol::Resp2);
-        let mut entry = Writer { reply, translator: self, head: record.head, key: b"" };
+        let (reply, head) = (ReplyWriter::new(out, Protocol::Resp2), record.head);
+        let (times, db, time, flags) = (self.times, head.db, head.time, head.flags);
+        let mut entry = Writer { reply, times, db, key: b"", time, flags };
         match effect.scope() {
             Scope::Key(key, _) => {
                 entry.key = key;
@@ -64,14 +102,15 @@ impl Translator<'_> {
             }
             Scope::Transfer { from, to, to_db, keeps_source } => {
                 let to_db = to_db.unwrap_or(record.head.db);
-                entry.of_transfer(from, (to_db, to), keeps_source)?;
+                let are_shown = (self.selects(from), self.selects(to));
+                entry.of_transfer(from, (to_db, to), keeps_source, are_shown)?;
             }
             Scope::Flush { is_all } => {
                 entry.begin(DATABASE, if is_all { "flushall" } else { "flushdb" }, 0);
                 return None;
             }
             Scope::Swap(a, b) if a != b => {
-                entry.head.db = a;
+                entry.db = a;
                 entry.begin(DATABASE, "swapdb", 1).number("with", b);
                 return None;
             }
@@ -81,23 +120,45 @@ impl Translator<'_> {
     }
 }
 
-struct Writer<'a> {
+pub(super) struct Writer<'a> {
     reply: ReplyWriter<'a>,
-    translator: &'a Translator<'a>,
-    head: Head,
+    /// Converts `time` and the times in effects to Unix time.
+    times: Times,
+    db: u16,
     key: &'a [u8],
+    time: UnixMs,
+    flags: Flags,
 }
 
 impl<'a> Writer<'a> {
-    /// Writes the ID and the fields that all entries have. `more` fields must follow.
+    /// For an entry that no record gives.
+    pub(super) fn at_home(
+        out: &'a mut Vec<u8>,
+        (db, key): (u16, &'a [u8]),
+        time: UnixMs,
+    ) -> Writer<'a> {
+        let (reply, times) =
+            (ReplyWriter::new(out, Protocol::Resp2), Times { now: time, lead_ms: 0 });
+        Writer { reply, times, db, key, time, flags: Flags::NONE }
+    }
+
+    /// Writes the fields that all entries have. `more` fields must follow.
     fn begin(&mut self, kind: &str, op: &str, more: usize) -> &mut Self {
-        let Head { label, db, time, .. } = self.head;
-        self.reply.array(2);
-        self.reply.bulk(IdText::of(id::of_entry(label.stamp, self.translator.shard)).as_bytes());
+        let Writer { db, key, time, .. } = *self;
         self.reply.array(2 * (6 + more));
-        let key = self.key;
-        self.text("v", ENTRY_VERSION.as_bytes()).number("db", db).text("key", key);
-        self.text("type", kind.as_bytes()).text("op", op.as_bytes()).time("time", time)
+        // Each entry has these names, so they are copied as they are in RESP.
+        self.raw(b"$1\r\nv\r\n").bulk(ENTRY_VERSION.as_bytes());
+        self.raw(b"$2\r\ndb\r\n").bulk(itoa::Buffer::new().format(db).as_bytes());
+        self.raw(b"$3\r\nkey\r\n").bulk(key);
+        self.raw(b"$4\r\ntype\r\n").bulk(kind.as_bytes());
+        self.raw(b"$2\r\nop\r\n").bulk(op.as_bytes());
+        self.time("time", time)
+    }
+
+    #[inline]
+    fn raw(&mut self, bytes: &[u8]) -> &mut ReplyWriter<'a> {
+        self.reply.buffer().extend_from_slice(bytes);
+        &mut self.reply
     }
 
     #[inline]
@@ -113,7 +174,7 @@ impl<'a> Writer<'a> {
     }
 
     fn time(&mut self, name: &str, at: UnixMs) -> &mut Self {
-        self.number(name, self.translator.times.to_system(at).0)
+        self.number(name, self.times.to_system(at).0)
     }
 
     /// A field whose name has a user's bytes after a prefix.
@@ -141,7 +202,7 @@ impl<'a> Writer<'a> {
     }
 
     fn cause(&mut self) -> &mut Self {
-        let cause = match self.head.flags {
+        let cause = match self.flags {
             flags if flags.contains(Flags::EXPIRED) => "expiry",
             flags if flags.contains(Flags::EVICTED) => "eviction",
             _ => "client",
@@ -149,24 +210,26 @@ impl<'a> Writer<'a> {
         self.text("cause", cause.as_bytes())
     }
 
+    /// A rename or a copy. `are_shown`: whether the reader sees the source, and the target.
     /// Returns `None` unless the entry is about one key.
-    fn of_transfer(
+    pub(super) fn of_transfer(
         &mut self,
         from: &'a [u8],
         to: (u16, &'a [u8]),
         keeps_source: bool,
+        are_shown: (bool, bool),
     ) -> Option<()> {
-        let from_db = self.head.db;
-        match (self.translator.selects(from), self.translator.selects(to.1)) {
+        let from_db = self.db;
+        match are_shown {
             (true, true) => {
-                (self.head.db, self.key) = to;
+                (self.db, self.key) = to;
                 let op = if keeps_source { "copy" } else { "rename" };
                 self.begin(ANY, op, 2).text("from", from).number("from-db", from_db);
                 return None;
             }
-            // Only before the feed was created: with a feed, a master logs the value.
+            // A master logs the value of a key that enters a feed, but knows nothing of the reader's rights.
             (false, true) => {
-                (self.head.db, self.key) = to;
+                (self.db, self.key) = to;
                 self.begin(ANY, "reload", 0);
             }
             (true, false) if !keeps_source => {
@@ -212,7 +275,7 @@ impl<'a> Writer<'a> {
             Effect::HashExpire { fields, .. } => {
                 self.begin("hash", "hexpire", fields.len());
                 for (at, field) in fields {
-                    let at = self.translator.times.to_system(*at).0;
+                    let at = self.times.to_system(*at).0;
                     self.named(b"field:", field, itoa::Buffer::new().format(at).as_bytes());
                 }
             }
@@ -348,9 +411,9 @@ impl<'a> Writer<'a> {
                 Step::Create(_) => op = "bf.create",
                 Step::Add(item) => items.push(item),
                 Step::Reshape(_) => {}
-                // Bits without their items, as from RESTORE.
+                // Bits without their items, as from RESTORE or in a snapshot.
                 Step::Write { .. } => {
-                    self.begin(ANY, "reload", 0);
+                    self.begin("bloom", "reload", 0);
                     return;
                 }
             }

@@ -5,13 +5,13 @@ use wire::record::Stamp;
 
 use super::*;
 use crate::id;
-use crate::window::tests::{answer, part};
+use crate::window::tests::{answer, feed, part};
 
 const CLIENT: u64 = 7;
 
 /// A group with one entry for each lane. The stamps count from 1.
 fn group(lanes: &[Option<u16>]) -> Group {
-    let mut group = Group::new(StreamId::MIN, UnixMs(0));
+    let mut group = Group::new(StreamId::MIN, &feed("f=*"));
     let entries = Vec::from_iter((1..).zip(lanes.iter().copied()));
     answer(&mut group.window, 1, vec![Some(part("0-16383", &entries, 99))]);
     group
@@ -78,7 +78,7 @@ fn a_lost_reply_is_not_overtaken_on_the_next_connection_of_its_consumer() {
 
 #[test]
 fn the_position_passes_the_changes_of_other_keys_only_when_all_entries_are_done() {
-    let mut group = Group::new(StreamId::MIN, UnixMs(0));
+    let mut group = Group::new(StreamId::MIN, &feed("f=*"));
     let part = crate::Part { changed: 90, ..part("0-16383", &[(1, Some(1))], 99) };
     answer(&mut group.window, 1, vec![Some(part)]);
     for count in [0, 1] {

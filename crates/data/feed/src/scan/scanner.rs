@@ -10,12 +10,13 @@
 
 use std::ops::{ControlFlow, Range};
 
+use base::{ShardId, Times};
 use transactions::message::{Id, decode};
 use wire::effect::Effect;
 use wire::record::{Flags, HEADER_BYTES, Purpose, Record};
 
 use crate::entry::Translator;
-use crate::message::{Ask, Gap, Part, Place, Span};
+use crate::message::{Ask, Entries, Gap, Part, Place, Span};
 
 /// An answer covers about this much log at most, so that a reader of rare keys sees progress (bytes).
 const LOG_BYTES_MAX: usize = 8 << 20;
@@ -39,6 +40,7 @@ struct OpenStep {
 #[derive(Debug)]
 pub(super) struct Scanner<'a> {
     ask: &'a Ask,
+    shard: ShardId,
     translator: Translator<'a>,
     bytes: Vec<u8>,
     /// `None`: the entry's transaction has aborted.
@@ -57,10 +59,11 @@ pub(super) struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    pub(super) fn new(ask: &'a Ask, translator: Translator<'a>, last: Place) -> Scanner<'a> {
+    pub(super) fn new(ask: &'a Ask, (shard, times): (ShardId, Times), last: Place) -> Scanner<'a> {
         Scanner {
             ask,
-            translator,
+            shard,
+            translator: Translator { patterns: &ask.patterns, times },
             bytes: Vec::new(),
             spans: Vec::new(),
             last,
@@ -101,15 +104,9 @@ impl<'a> Scanner<'a> {
     }
 
     fn add_entry(&mut self, record: &Record<'_>) {
-        let (before, start, label) = (self.here(), self.bytes.len(), record.head.label);
-        let lane = self.translator.put(record, &mut self.bytes);
-        if self.bytes.len() > start {
-            self.spans.push(Some(Span {
-                stamp: label.stamp.0,
-                lane,
-                start,
-                end: self.bytes.len(),
-            }));
+        let (before, label) = (self.here(), record.head.label);
+        if let Some(span) = self.translator.put(record, label.stamp.0, &mut self.bytes) {
+            self.spans.push(Some(span));
             if label.purpose == Purpose::TENTATIVE {
                 self.step.get_or_insert(before);
             }
@@ -117,7 +114,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn check_history(&mut self, purpose: Purpose) {
-        let shard = self.translator.shard;
+        let shard = self.shard;
         let why = match purpose.is_handover() {
             true if self.ask.shards.iter().any(|it| Purpose::handover(*it) == purpose) => return,
             true => format!("{shard} has got keys from a shard that is gone with its log"),
@@ -166,7 +163,8 @@ impl<'a> Scanner<'a> {
         let spans = Vec::from_iter(self.spans.into_iter().flatten());
         self.bytes.truncate(spans.last().map_or(0, |span| span.end));
         self.bytes.shrink_to_fit();
-        Part { reached: Some(place), has_more, gap, spans, bytes: self.bytes, ..part }
+        let entries = Entries { spans, bytes: self.bytes };
+        Part { reached: Some(place), has_more, gap, entries, ..part }
     }
 }
 

@@ -369,6 +369,10 @@ impl Keyspace {
     }
 
     pub fn set_replica(&mut self, is_replica: bool) {
+        if self.is_replica {
+            // A replica does not notice which records bring keys from other shards.
+            self.labels.arrived = self.labels.newest.of_any;
+        }
         self.is_replica = is_replica;
         self.own_deadlines.clear();
     }

@@ -16,12 +16,15 @@ pub(crate) struct Labels {
     floor: Stamp,
     /// The end of the log, and its stamps, when the log was attached.
     pub(crate) opened: (u64, NewestStamps),
+    /// No key has come from another shard after this stamp.
+    pub(crate) arrived: Stamp,
 }
 
 impl Default for Labels {
     fn default() -> Labels {
         let newest = NewestStamps::default();
-        Labels { purpose: Purpose::WRITE, newest, floor: Stamp(0), opened: (0, newest) }
+        let (floor, arrived) = (Stamp(0), Stamp(0));
+        Labels { purpose: Purpose::WRITE, newest, floor, opened: (0, newest), arrived }
     }
 }
 

@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use base::{Awake, Position, SlotSet, UnixMs};
+use base::{Awake, Position, SlotSet, Tick, UnixMs};
 use binlog::{Log, Room};
 use image::{FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
 use net::Wake;
@@ -158,8 +158,10 @@ pub(crate) struct Checkpointer {
     pub(crate) round_op: Option<u64>,
     pub(crate) facts: CheckpointFacts,
     running: Option<Running>,
-    /// The images that slot moves and streams wait for.
+    /// The images that slot moves, feeds and streams wait for.
     orders: VecDeque<ImageOrder>,
+    /// An order may pause transactions again from this moment on.
+    next_pause: Tick,
     /// A walk that was given up goes on until its end; only then the next one may begin.
     is_draining: bool,
     pace: Pace,
@@ -197,6 +199,7 @@ impl Checkpointer {
             facts: CheckpointFacts { last_save_at: wall_clock(), ..CheckpointFacts::default() },
             running: None,
             orders: VecDeque::new(),
+            next_pause: Tick(0),
             is_draining: false,
             pace: Pace::Idle,
             pacer: Pacer::default(),
@@ -698,7 +701,12 @@ fn begin(
         Some(order) => {
             let (writer, reader) = pipe();
             let source = ImageSource::Pipe(reader);
-            order.reply.answer(Ok(OrderedImage { source, position, bytes: image_bytes }));
+            order.reply.answer(Ok(OrderedImage {
+                source,
+                position,
+                stamp: order.stamp,
+                bytes: image_bytes,
+            }));
             FileWriter::stream(ImageStream(writer), is_compressing, graveyard, on_start)
         }
     };

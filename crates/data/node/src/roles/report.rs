@@ -109,14 +109,14 @@ impl Replication {
                 (NodeRole::Replica, Some(upstream.state(position.opid, now)), Some(sync), vec![])
             }
         };
-        let (endpoint, (set_version, set_held)) = match &self.role {
-            Role::Master(mastership) => (mastership.served_at(), mastership.versions()),
-            Role::None | Role::Replica(_) => (None, (0, 0)),
-        };
+        let mastership = if let Role::Master(it) = &self.role { Some(it) } else { None };
+        let endpoint = mastership.and_then(|it| it.served_at());
+        let (set_version, set_held) = mastership.map_or((0, 0), |it| it.versions());
         NodeState {
             global: node.regions.report(keys, self),
             global_order: node.regions.version(),
             feed_groups: Node::report_feeds(keys),
+            feed_log: node.report_feed_log(keys, self),
             cluster: owner.cluster,
             shard: owner.shard,
             node: owner.node,

@@ -115,6 +115,79 @@ fn the_entries_rebuild_random_data_across_restarts() {
 }
 
 #[test]
+fn a_snapshot_and_the_later_changes_rebuild_the_data_from_any_position() {
+    let (dir, mut random) = (tempfile::tempdir().unwrap(), Random::new(7));
+    let (mut copy, mut position) = (Copy::default(), "0".to_owned());
+    let mut write = |client: &mut Client, count| {
+        (0..count)
+            .flat_map(|_| feed::random_writes(&mut random))
+            .for_each(|it| drop(client.say(&it)));
+    };
+    // The first two processes end in the middle of their snapshots.
+    for round in 0..3 {
+        with_node_of(dir.path(), &[("feeds", "f+snapshot=in:*")], |_, client| {
+            write(client, 700);
+            let members = Vec::from_iter((0..30_000).map(|it| format!("member-{it}"))).join(" ");
+            for command in [&format!("SADD in:large {members}"), "SETRANGE in:long 2500000 x"] {
+                client.say(command);
+            }
+            for _ in 0..10 {
+                let line = format!("XREAD COUNT 7 BLOCK 0 STREAMS pollux:feed:f {position}");
+                // The reply to the first command counts as lost, so the second needs a new window.
+                let [lost, batch] = [(); 2].map(|()| entries(client, &line));
+                assert!(lost[0].id == batch[0].id || batch[0].get("cause") == b"snapshot");
+                batch.iter().for_each(|entry| assert!(copy.apply(entry)));
+                position.clone_from(&batch[batch.len() - 1].id);
+                write(client, 5);
+            }
+            if round < 2 {
+                return;
+            }
+            until_ok("the copy equals the data", || {
+                read(client, &mut position).iter().for_each(|entry| assert!(copy.apply(entry)));
+                let differences = copy.differences(client).unwrap();
+                if differences.is_empty() { Ok(()) } else { Err(differences.join("\n")) }
+            });
+        });
+    }
+    assert_eq!([copy.ops["flushall"], copy.ops["snapshot-end"]], [3, 1]);
+}
+
+#[test]
+fn a_group_shares_a_snapshot_between_its_first_and_its_last_entry() {
+    with_node_of(
+        tempfile::tempdir().unwrap().path(),
+        &[("feeds", "f+snapshot=in:*")],
+        |_, client| {
+            ask(client, "MSET in:1 a out a");
+            ask(client, "XGROUP CREATE pollux:feed:f g 0");
+            let mut next = |consumer: &str| {
+                let line = format!(
+                    "XREADGROUP GROUP g {consumer} COUNT 1 BLOCK 0 STREAMS pollux:feed:f >"
+                );
+                let entry = entries(client, &line).remove(0);
+                assert_eq!(
+                    client.say("XREADGROUP GROUP g other STREAMS pollux:feed:f >"),
+                    Response::Null
+                );
+                ask(client, &format!("XACK pollux:feed:f g {}", entry.id));
+                ask(client, "APPEND in:1 b");
+                entry.line()
+            };
+            assert_eq!(
+                ["a", "b", "a", "b"].map(&mut next),
+                [
+                    "db=0 key= type=database op=flushall cause=snapshot",
+                    "db=0 key=in:1 type=string op=set value=a expires=never",
+                    "db=0 key= type=database op=snapshot-end",
+                    "db=0 key=in:1 type=string op=append value=b",
+                ]
+            );
+        },
+    );
+}
+
+#[test]
 fn a_blocked_reader_gets_only_later_changes() {
     with_feed(|address, client| {
         ask(client, "SET in:before 1");
@@ -177,27 +250,40 @@ fn consumers_share_the_keys_and_a_restart_delivers_the_unacknowledged_entries_ag
 }
 
 #[test]
-fn a_reader_needs_the_right_to_all_keys_of_the_feed() {
+fn a_user_gets_only_readable_keys_and_needs_all_keys_for_a_group() {
     with_feed(|address, client| {
-        ask(client, "SET in:secret 1");
+        for command in [
+            "MSET in:a 1 in:secret 2",
+            "COPY in:secret in:b",
+            "RENAME in:a in:hidden",
+            "MOVE in:b 1",
+            "FLUSHDB",
+        ] {
+            ask(client, command);
+        }
         ask(client, "XGROUP CREATE pollux:feed:f g 0");
-        for (rules, may_read) in
-            [("~in:a*", false), ("%W~in:*", false), ("%R~in:* db=0", false), ("%R~in*", true)]
-        {
+        for (rules, expect, may_join) in [
+            ("~in:?", "set in:a, reload in:b, del in:a, rename in:b, flushdb ", false),
+            ("~in:? db=0", "set in:a, reload in:b, del in:a, del in:b, flushdb ", false),
+            ("%W~in:*", "flushdb ", false),
+            (
+                "%R~in*",
+                "set in:a, set in:secret, copy in:b, rename in:hidden, rename in:b, flushdb ",
+                true,
+            ),
+        ] {
             let rules = format!("ACL SETUSER u reset on nopass +@all ~pollux:feed:f {rules}");
             assert_eq!(ask(client, &rules), "+OK\r\n");
             let mut reader = connect(address);
             ask(&mut reader, "AUTH u x");
-            for command in
-                ["XREAD STREAMS pollux:feed:f 0", "XREADGROUP GROUP g a STREAMS pollux:feed:f >"]
-            {
-                let reply = ask(&mut reader, command);
-                assert_eq!(
-                    (reply.contains("in:secret"), reply.starts_with("-NOPERM")),
-                    (may_read, !may_read),
-                    "{rules}"
-                );
-            }
+            let all = read(&mut reader, &mut "0".to_owned());
+            let shown = all
+                .iter()
+                .map(|it| [it.get("op"), it.get("key")].map(String::from_utf8_lossy).join(" "));
+            assert_eq!(Vec::from_iter(shown).join(", "), expect, "{rules}");
+            assert_eq!(lines(&all).concat().contains("secret"), may_join, "{rules}");
+            let reply = ask(&mut reader, "XREADGROUP GROUP g a STREAMS pollux:feed:f >");
+            assert_eq!(reply.starts_with("-NOPERM"), !may_join, "{rules}");
         }
     });
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ChangeRequest, MoveState, SourceState};
 use crate::Capabilities;
-use crate::feeds::FeedGroup;
+use crate::feeds::{FeedGroup, FeedLog};
 use crate::global::NodeProgress;
 
 /// One look at a node, taken by its executor between two turns, so that all numbers belong together.
@@ -148,6 +148,9 @@ pub struct NodeState {
     /// Of a master: the consumer groups of the feeds whose keys are in its shard.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub feed_groups: Vec<FeedGroup>,
+    /// Of a master of an instance with feeds, or of a former shard.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feed_log: Option<Box<FeedLog>>,
     /// Commands that took many keys at once: the newest of the last hour.
     #[serde(default)]
     pub removals: Vec<Removal>,
@@ -289,6 +292,7 @@ impl NodeState {
             global: None,
             global_order: None,
             feed_groups: Vec::new(),
+            feed_log: None,
             removals: Vec::new(),
             removal_runs: Vec::new(),
             direct_clients: None,

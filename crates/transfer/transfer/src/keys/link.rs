@@ -23,10 +23,21 @@ const REPLY_DEPTH_MAX: usize = 4;
 /// Returns the connection, and the reply to `POLLUX CLIENT`. Only a migration has `arguments`.
 pub(crate) fn connect(
     node: &TargetNode,
-    (cluster, access): (ClusterId, &NodeAccess),
+    access: (ClusterId, &NodeAccess),
     arguments: &[&str],
     signals: &Arc<Signals>,
 ) -> Result<(Connection, Response), String> {
+    let mut connection = introduce(node, access, signals)?;
+    let reply = connection.call(&Verb::Client.words(arguments)).and_then(accepted);
+    Ok((connection, reply.map_err(|why| unreachable(node, &why))?))
+}
+
+/// Returns a connection for internal commands.
+pub(crate) fn introduce(
+    node: &TargetNode,
+    (cluster, access): (ClusterId, &NodeAccess),
+    signals: &Arc<Signals>,
+) -> Result<Connection, String> {
     let open = || {
         let address = node.address.parse::<SocketAddr>().map_err(|error| error.to_string())?;
         let credentials = access.credentials.as_deref().map(Credentials::open).transpose();
@@ -54,10 +65,13 @@ pub(crate) fn connect(
         );
         let greeting = accepted(connection.call(&hello.words())?)?;
         check_node(&greeting, node.node).map_err(|found| format!("it is {found}"))?;
-        let reply = accepted(connection.call(&Verb::Client.words(arguments))?)?;
-        Ok((connection, reply))
+        Ok(connection)
     };
-    open().map_err(|why: String| format!("cannot reach {} at {}: {why}", node.node, node.address))
+    open().map_err(|why: String| unreachable(node, &why))
+}
+
+fn unreachable(node: &TargetNode, why: &str) -> String {
+    format!("cannot reach {} at {}: {why}", node.node, node.address)
 }
 
 fn accepted(reply: Response) -> Result<Response, String> {

@@ -146,9 +146,14 @@ impl Jobs {
         let is_new = |job: &&TransferJob| {
             !self.running.contains_key(&job.id) && !self.done.contains_key(&job.id)
         };
-        let room = JOBS_COUNT_MAX.saturating_sub(self.running.len());
-        let next: Vec<TransferJob> =
-            self.ordered.iter().filter(is_new).take(room).cloned().collect();
+        // Such a job waits for the reader of a feed, so it must not keep a restore waiting. Nodes bound the number of such jobs.
+        let is_light = |job: &&TransferJob| matches!(job.task, TransferTask::SendLog(_));
+        let heavy = || self.ordered.iter().filter(|job| !is_light(job));
+        let running = heavy().filter(|job| self.running.contains_key(&job.id)).count();
+        let next = heavy().filter(is_new).take(JOBS_COUNT_MAX.saturating_sub(running));
+        let next = Vec::from_iter(
+            next.chain(self.ordered.iter().filter(is_light).filter(is_new)).cloned(),
+        );
         for TransferJob { id, task } in next {
             match self.start(id, JobWork::Task(task)) {
                 Ok(child) => _ = self.running.insert(id, child),

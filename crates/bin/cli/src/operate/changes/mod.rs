@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use api::client::ClientError;
-use api::{Bytes, CommandRequest, ErrorCode, Reply};
+use api::{Bytes, CommandRequest, ErrorCode, FeedStatus, Reply};
 use base::text::printable;
 use entry::Entry;
 use tokio::time::{Instant, sleep};
@@ -52,18 +52,19 @@ const PASSING: [&str; 10] = [
 
 pub(crate) async fn changes(args: &Changes) -> Result<()> {
     let (client, instance) = (connect(&args.at)?, &args.of.instance);
-    let key = client.feed(instance, &args.name).await?.key;
+    let FeedStatus { key, snapshot, .. } = client.feed(instance, &args.name).await?;
     let send = async |words: Vec<String>| {
         let words = words.into_iter().map(Bytes::Text).collect();
         let request = CommandRequest { db: 0, words, confirm: String::new() };
         Ok(client.send_command(instance, &request).await?.reply)
     };
-    Reader::new(args, key, send).run(&mut io::stdout()).await
+    Reader { has_snapshot: snapshot, ..Reader::new(args, key, send) }.run(&mut io::stdout()).await
 }
 
 struct Reader<'a, S> {
     args: &'a Changes,
     key: String,
+    has_snapshot: bool,
     /// Sends one command to the instance.
     send: S,
     /// The time of the first failure since the last success.
@@ -76,7 +77,15 @@ struct Reader<'a, S> {
 
 impl<'a, S: AsyncFnMut(Vec<String>) -> Result<Reply, ClientError>> Reader<'a, S> {
     fn new(args: &'a Changes, key: String, send: S) -> Self {
-        Reader { args, key, send, failing_since: None, has_pending: true, count: COUNT_MAX }
+        Reader {
+            args,
+            key,
+            has_snapshot: false,
+            send,
+            failing_since: None,
+            has_pending: true,
+            count: COUNT_MAX,
+        }
     }
 
     async fn run(mut self, out: &mut impl Write) -> Result<()> {
@@ -92,7 +101,7 @@ impl<'a, S: AsyncFnMut(Vec<String>) -> Result<Reply, ClientError>> Reader<'a, S>
             let reads_pending = self.args.group.is_some() && self.has_pending;
             let Some(entries) = self.read(&after).await? else { continue };
             let Some(last) = entries.last() else {
-                if !reads_pending && !self.args.follow {
+                if !reads_pending && !self.waits(&after) {
                     return Ok(());
                 }
                 self.has_pending = false;
@@ -104,10 +113,17 @@ impl<'a, S: AsyncFnMut(Vec<String>) -> Result<Reply, ClientError>> Reader<'a, S>
             }
             after.clone_from(&last.id);
             self.acknowledge(&entries).await?;
-            if !self.args.follow && last.time().is_some_and(|time| time > now + CLOCKS_APART_MS) {
+            let is_later = last.time().is_some_and(|time| time > now + CLOCKS_APART_MS);
+            if !self.args.follow && is_later && !is_in_snapshot(&after) {
                 return Ok(());
             }
         }
+    }
+
+    /// Whether a read waits for entries. The shards may need minutes for a snapshot.
+    fn waits(&self, after: &str) -> bool {
+        let needs_snapshot = self.has_snapshot && (after == "0" || is_in_snapshot(after));
+        self.args.follow || needs_snapshot && self.args.group.is_none()
     }
 
     /// The clock of the instance, in Unix milliseconds.
@@ -148,7 +164,7 @@ impl<'a, S: AsyncFnMut(Vec<String>) -> Result<Reply, ClientError>> Reader<'a, S>
             }
         };
         words.extend(["COUNT", &count]);
-        if args.follow && (args.group.is_none() || !self.has_pending) {
+        if self.waits(after) && (args.group.is_none() || !self.has_pending) {
             words.extend(["BLOCK", BLOCK_MS]);
         }
         words.extend(["STREAMS", &key, id]);
@@ -220,17 +236,32 @@ impl<'a, S: AsyncFnMut(Vec<String>) -> Result<Reply, ClientError>> Reader<'a, S>
         let name = &self.args.name;
         match reply {
             Reply::Error(text) if text.starts_with("FEEDGAP") => {
-                let restart = match &self.args.group {
-                    Some(group) => format!("send `XGROUP SETID {} {group} $`", self.key),
-                    None => "read with --from now".to_owned(),
+                let restart = match (&self.args.group, self.has_snapshot) {
+                    (Some(group), true) => format!("send `XGROUP SETID {} {group} 0`", self.key),
+                    (Some(group), false) => format!("send `XGROUP SETID {} {group} $`", self.key),
+                    (None, true) => "read without --from".to_owned(),
+                    (None, false) => "read with --from now".to_owned(),
                 };
-                let what = format!("cannot read feed {name}: {text}");
-                Trouble::new(what, format!("{restart}, and then copy the data again")).into()
+                let copy = if self.has_snapshot {
+                    "to get the present keys again"
+                } else {
+                    "and then copy the data again"
+                };
+                Trouble::new(
+                    format!("cannot read feed {name}: {text}"),
+                    format!("{restart}, {copy}"),
+                )
+                .into()
             }
             Reply::Error(text) => anyhow::anyhow!("cannot read feed {name}: {text}"),
             other => anyhow::anyhow!("cannot read feed {name}: unexpected reply {other:?}"),
         }
     }
+}
+
+fn is_in_snapshot(id: &str) -> bool {
+    let number = id.split_once('-').and_then(|(_, number)| number.parse::<u64>().ok());
+    number.is_some_and(|number| number >> protocol::feeds::SNAPSHOT_BIT == 1)
 }
 
 /// Whether the error is one that a failover, of a master or of the config servers, causes for a while.

@@ -42,7 +42,7 @@ function feedTable(instance, rows, again) {
     {
       title: "Since",
       by: (row) => row.since_ms,
-      show: (row) => (row.since_ms ? when(row.since_ms) : "the start of the log"),
+      show: (row) => (row.snapshot ? "a snapshot" : row.since_ms ? when(row.since_ms) : "the start of the log"),
     },
     { title: "Groups", class: "wide", show: groups },
   ];
@@ -57,10 +57,10 @@ function feedTable(instance, rows, again) {
 
 /** @param {Api.FeedStatus} row */
 function groups(row) {
-  const lines = row.groups.map(({ name, error, lag_ms: lag, pending, consumers }) => {
+  const lines = row.groups.map(({ name, error, risk, lag_ms: lag, pending, consumers }) => {
     const behind = lag > 0 ? `lags ${format.duration(lag)}` : "no lag";
     const text = `${behind}, ${format.count(pending)} pending, ${format.plural(consumers, "consumer")}`;
-    return h("span", { class: "block" }, `${name}: `, error ? badge("down", error) : text);
+    return h("span", { class: "block" }, `${name}: `, error ? badge("down", error) : risk ? badge("look", `${text}; ${risk}`) : text);
   });
   const warnings = (row.warnings ?? []).map((text) => h("span", { class: "muted block" }, prose(text)));
   return lines.length + warnings.length > 0 ? [lines, warnings] : "–";
@@ -82,12 +82,13 @@ function create(instance, again) {
         placeholder: "order:* cart:*",
         hint: "Patterns, with spaces between them. Empty: all keys.",
       },
+      { name: "snapshot", label: "A new reader gets the present keys first", type: "check" },
     ],
-    about: () => note("info", "The feed has the changes from now on. It does not have the present keys."),
     submit: "Create the feed",
-    run: async ({ name, keys }) => {
+    run: async ({ name, keys, snapshot }) => {
       const patterns = String(keys).split(/\s+/).filter(Boolean);
-      const { key, warnings } = await instances.createFeed(instance, { name: String(name), patterns });
+      const request = { name: String(name), patterns, snapshot: Boolean(snapshot) };
+      const { key, warnings } = await instances.createFeed(instance, request);
       again();
       return [`Clients read the stream ${key}`, ...(warnings ?? [])].join("; ");
     },

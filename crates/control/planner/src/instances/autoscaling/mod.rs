@@ -118,8 +118,7 @@ impl Sample {
             base_bytes: total.base_bytes,
             cpu_percent: cpu.map(|percent| percent.round() as u64),
             is_scaling,
-            may_shrink: !desired.uses(instance, Feature::Migration)
-                && !desired.uses(instance, Feature::Feeds),
+            may_shrink: !desired.uses(instance, Feature::Migration),
         })
     }
 

@@ -147,6 +147,7 @@ impl State {
             share_hosts: false,
             autoscaling: None,
             labels: Default::default(),
+            former_shards: Default::default(),
             deleting: false,
         };
         instance.set_zones(zones);

@@ -22,6 +22,7 @@ impl Instance {
 
     /// Lets each feed begin at `at`: after a restore, older changes no longer lead to the present data.
     pub(crate) fn restart_feeds(&mut self, at: UnixMs) {
+        self.former_shards.clear();
         let mut restarted = Feeds::default();
         for feed in self.feeds().iter() {
             let inserted = restarted.insert(Feed { since: at, ..feed.clone() });

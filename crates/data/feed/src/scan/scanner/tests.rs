@@ -1,6 +1,6 @@
 //! Which records become entries, and where an answer ends.
 
-use base::{Epoch, OpId, ShardId, Times, UnixMs};
+use base::{Epoch, OpId, UnixMs};
 use transactions::message::{Header, Locks, encode};
 use wire::record::{Head, Label, Stamp};
 
@@ -27,8 +27,7 @@ fn scan(steps: &[Step], bytes_max: u32) -> (Vec<u64>, u64, Part) {
     let (patterns, shards) = (vec!["*".to_owned()], vec![ShardId(1), ShardId(2)]);
     let ask = Ask { patterns, after: 0, start: Start::After(start), seal: 0, shards, bytes_max };
     let times = Times { now: UnixMs(0), lead_ms: 0 };
-    let translator = Translator { patterns: &ask.patterns, shard: ShardId(1), times };
-    let (mut scanner, mut op) = (Scanner::new(&ask, translator, start), 0);
+    let (mut scanner, mut op) = (Scanner::new(&ask, (ShardId(1), times), start), 0);
     for (at, step) in steps.iter().enumerate() {
         let id = |number| Id { issuer: 1, number };
         let (purpose, mark) = match *step {
@@ -64,7 +63,7 @@ fn scan(steps: &[Step], bytes_max: u32) -> (Vec<u64>, u64, Part) {
         }
     }
     let part = scanner.finish(Part::default());
-    (part.spans.iter().map(|span| span.stamp).collect(), part.reached.unwrap().op, part)
+    (part.entries.spans.iter().map(|span| span.order).collect(), part.reached.unwrap().op, part)
 }
 
 #[test]

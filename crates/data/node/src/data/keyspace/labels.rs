@@ -48,6 +48,22 @@ impl Keyspace {
         }
     }
 
+    /// Keys come from a shard whose newest stamp is `stamp`, in a round of key groups.
+    pub(super) fn mark_arrival(&mut self, stamp: Stamp) {
+        self.seal(stamp);
+        self.labels.arrived = Stamp(self.labels.now().0 + 1);
+    }
+
+    /// No key has come from another shard after this stamp.
+    pub(crate) fn newest_arrival(&self) -> Stamp {
+        self.labels.arrived
+    }
+
+    /// No record so far has a later stamp.
+    pub(crate) fn present_stamp(&self) -> Stamp {
+        self.labels.now().max(Stamp::before(self.times().system_now()))
+    }
+
     /// `giver` has fenced slots at `stamp`, and this shard may get those slots at any moment.
     pub(crate) fn mark_handover(&mut self, giver: ShardId, stamp: Stamp) {
         self.labels.raise(stamp);
@@ -61,5 +77,6 @@ impl Keyspace {
                 &nothing,
             );
         }
+        self.labels.arrived = self.labels.now();
     }
 }

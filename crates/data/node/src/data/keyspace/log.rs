@@ -23,6 +23,7 @@ impl Keyspace {
             self.labels.newest.of_change = Stamp::before(wall_clock());
         }
         self.labels.opened = (self.log_began, self.labels.newest);
+        self.labels.arrived = self.labels.newest.of_any;
         self.log = Some(log);
     }
 

@@ -278,7 +278,7 @@ impl Keyspace {
         while !dump.is_empty() {
             let db = take_u64(&mut dump)?;
             if db == STAMP_MARK {
-                self.seal(Stamp(take_u64(&mut dump)?));
+                self.mark_arrival(Stamp(take_u64(&mut dump)?));
                 continue;
             }
             let db = u16::try_from(db).ok().filter(|db| *db < self.databases())?;

@@ -350,6 +350,11 @@ impl Keyspace {
         }
     }
 
+    /// Whether the store has writes that may be undone, or values that are kept for that purpose.
+    pub(crate) fn has_tentative_data(&self) -> bool {
+        self.transactions.table.has_uncommitted() || !self.transactions.kept.is_empty()
+    }
+
     /// The records that an image needs.
     pub(crate) fn transaction_records(&self) -> Vec<Vec<u8>> {
         self.transactions.table.records().map(|record| encode(&record)).collect()

@@ -28,6 +28,7 @@
 //!   SLOTS <move> <slots> <position> [COMPARE]        by a master of another shard: it copies these slots from here
 //!   DEFINITIONS                                      by the empty replacement of a shard: all functions and indexes, as JSON
 //!   CHANGES <bytes>                                  by the home of a feed: the next entries of this shard; see crate::server::node::feeds
+//!   ARCHIVE <id> <records | NONE stamp>              by a worker: records of an archive for a feed; see protocol::feeds::ArchiveWant
 //!   SERVES <slots>                                   by the same, before it deletes its copy: OK if this master serves them all
 //!   OWNS <slots>                                     the same to a replica: OK if its routes give them all to its shard
 //!   LISTENS <0 | 1>                                  by another node: whether clients listen there that came without a proxy
@@ -61,6 +62,7 @@
 //!
 //! Invariant: before HELLO has succeeded nothing is told and nothing is changed.
 
+mod feeds;
 mod proxies;
 mod proxy_clients;
 
@@ -89,7 +91,6 @@ use crate::data::cuts::Ready;
 use crate::policies::sharding::Sharding;
 use crate::roles::{Order, Replication};
 use crate::server::metrics;
-use crate::server::node::feeds::{Answer, put_part};
 
 const FOREIGN: ErrorReply = ErrorReply::new("ERR this address is for the cluster's own traffic");
 const NOT_FOR_PROXIES: ErrorReply =
@@ -196,7 +197,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Sync => return sync(cx, peer, epoch, &words),
         Verb::Slots => return slots(cx, peer, &words),
         Verb::Definitions => return definitions(cx, &words),
-        Verb::Changes => return changes(cx, peer, &words),
+        verb @ (Verb::Changes | Verb::Archive) => return feeds::run(cx, peer, verb, &words),
         Verb::Serves => has_slots(cx, &words, Sharding::serves_all)?,
         Verb::Owns => has_slots(cx, &words, Sharding::owns_all)?,
         Verb::Publish => return publish(cx, peer, &words),
@@ -225,21 +226,6 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         }
     }
     cx.command.reply.ok();
-    Ok(())
-}
-
-fn changes(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
-    let (Peer::Node(_), [bytes]) = (peer, words) else { return Err(ErrorReply::SYNTAX.into()) };
-    let ask = feed::Ask::decode(bytes).ok_or(ErrorReply::SYNTAX)?;
-    // A script that runs is in the middle of its group in the log.
-    let answer = match cx.node.scripts.running {
-        Some(_) => Answer::Now(None),
-        None => cx.node.answer_ask(cx.command.keys, ask, monotonic_clock()),
-    };
-    match answer {
-        Answer::Now(part) => put_part(&mut cx.command.reply, part),
-        Answer::Later(task) => cx.node.answer_later(cx.command.session.token, task),
-    }
     Ok(())
 }
 

@@ -1,22 +1,24 @@
-//! A master's work for change feeds: answers questions about its log, and asks all shards for the feeds that are at home here.
+//! A master as the home of change feeds: asks all shards for the readers that are here. [`source`] answers such questions.
 //!
 //! ```text
-//!   feed::Readers --Ask--> this shard:    scan in a thread ------------------------------.
-//!                     `--> other shards:  POLLUX CHANGES in a thread --> their scan -----+--Part--> feed::Readers
+//!   feed::Readers --Question--> this shard:    source, in a thread -------------------------.
+//!                          `--> other shards:  POLLUX CHANGES in a thread --> their source --+--Answer--> feed::Readers
 //! ```
 //!
 //! Invariant: scans and questions have separate threads, so two homes that ask each other cannot block each other.
 
+mod source;
+
 use std::time::Duration;
 
+use base::routes::{FormerRoute, NodeRoute};
 use base::{ShardId, SlotSet, Tick};
-use feed::{Ask, Call, Part, ReaderId, Readers};
-use net::Token;
+use feed::{Answer, Call, Question, ReaderId, Readers, Shards};
 use protocol::Verb;
 use protocol::feeds::FeedGroup;
 use replication::slots::{Lines, SlotsTarget};
+pub(crate) use source::put_answer;
 use wire::record::Stamp;
-use wire::resp::reply::{Protocol, ReplyWriter};
 use wire::stream::IdText;
 
 use crate::clients::client::ClientId;
@@ -30,20 +32,20 @@ const STANDBY_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct FeedWork {
-    scanners: Threads,
+    pub(crate) source: source::Source,
+    /// From the routes. An instance keeps its former shards when it returns to the standard edition.
+    pub(super) former: Vec<FormerRoute>,
     askers: Threads,
     lines: Lines,
-    /// The answers that readers at this node wait for. `None`: the shard could not be asked.
-    parts: Vec<(ReaderId, ShardId, Task<Option<Part>>)>,
-    /// The answers that other homes wait for.
-    answers: Vec<(Token, Task<Option<Part>>)>,
+    /// The answers that readers at this node wait for.
+    answers: Vec<(ReaderId, ShardId, Task<Option<Answer>>)>,
     /// The readers have no work before this moment, unless an answer comes or a client begins to wait.
     pub(crate) due: Tick,
 }
 
 impl FeedWork {
     pub(crate) fn is_idle(&self, keys: &Keyspace) -> bool {
-        keys.feeds.is_unused() && self.parts.is_empty() && self.answers.is_empty()
+        keys.feeds.is_unused() && self.answers.is_empty() && self.source.is_idle()
     }
 
     pub(crate) fn patience(&self, keys: &Keyspace, now: Tick) -> Duration {
@@ -51,10 +53,10 @@ impl FeedWork {
     }
 }
 
-/// The answer of this shard, or the thread that makes the answer.
-pub(crate) enum Answer {
-    Now(Option<Part>),
-    Later(Task<Option<Part>>),
+/// An answer, or the thread that gets the answer. `None`: the shard cannot answer now.
+pub(crate) enum Coming {
+    Now(Option<Answer>),
+    Later(Task<Option<Answer>>),
 }
 
 impl Node {
@@ -88,74 +90,57 @@ impl Node {
             && keys.transactions.table.holder(key).is_none()
     }
 
-    /// Begins to answer a question about this shard's log.
-    pub(crate) fn answer_ask(&mut self, keys: &mut Keyspace, ask: Ask, now: Tick) -> Answer {
-        let Some(slots) = self.open_slots(keys, now) else { return Answer::Now(None) };
-        if !keys.feeds.all.is_empty() && self.may_write_for_feed(keys, now) {
-            keys.seal(Stamp(ask.seal));
-        }
-        keys.commit();
-        let is_replicated = |op| self.replication.as_ref().is_none_or(|it| it.is_held_by_set(op));
-        let held = keys.newest_held(keys.newest_op(), is_replicated);
-        if is_replicated(u64::MAX) {
-            keys.request_sync(keys.newest_op());
-        }
-        let state = keys.log_state(slots, held);
-        if let Some(part) = state.answer_at_once(&ask) {
-            return Answer::Now(Some(part));
-        }
-        let log = keys.log().expect("a master with slots has a log").log();
-        let scan = move |_: search::IsOver<'_>| Some(feed::scan(&log, &state, &ask));
-        let started = self.feeds.scanners.start("feed-scan", self.front.net.wake_handle(), scan);
-        started.map_or(Answer::Now(None), Answer::Later)
+    /// The masters of all shards that have a log.
+    fn feed_masters(&self) -> impl Iterator<Item = (ShardId, &NodeRoute)> {
+        let serving = self.sharding.iter().flat_map(|it| &it.routes().shards);
+        let serving = serving.map(|route| (route.shard, &route.master));
+        let all = serving.chain(self.feeds.former.iter().map(|route| (route.shard, &route.master)));
+        all.filter_map(|(shard, master)| Some((shard, master.as_ref()?)))
     }
 
-    /// The reply to `POLLUX CHANGES` leaves when the task is done.
-    pub(crate) fn answer_later(&mut self, token: Token, task: Task<Option<Part>>) {
-        self.feeds.answers.push((token, task));
-    }
-
-    fn ask_shard(&mut self, keys: &mut Keyspace, shard: ShardId, ask: Ask, now: Tick) -> Answer {
+    fn ask_shard(
+        &mut self,
+        keys: &mut Keyspace,
+        shard: ShardId,
+        question: Question,
+        now: Tick,
+    ) -> Coming {
         if shard == keys.feeds.shard() {
-            return self.answer_ask(keys, ask, now);
+            return self.answer(keys, question, now);
         }
-        let route =
-            self.sharding.iter().flat_map(|it| &it.routes().shards).find(|it| it.shard == shard);
-        let (Some(role), Some(master)) =
-            (&self.replication, route.and_then(|it| it.master.as_ref()))
-        else {
-            return Answer::Now(None);
+        let gone = self.feeds.former.iter().find(|it| it.shard == shard && it.is_gone);
+        if let Some(end) = gone.and_then(|it| it.last_change) {
+            return self.answer_for_former(keys, (shard, Stamp(end)), question);
+        }
+        let master = self.feed_masters().find(|(it, _)| *it == shard);
+        let (Some(role), Some((_, master))) = (&self.replication, master) else {
+            return Coming::Now(None);
         };
         let (identity, epoch) = (role.identity().clone(), role.epoch());
         let target =
             SlotsTarget { identity, epoch, shard, node: master.node, address: master.address };
-        let words = [Verb::COMMAND.into(), Verb::Changes.name().into(), ask.encode()];
+        let words = [Verb::COMMAND.into(), Verb::Changes.name().into(), question.encode()];
         let lines = self.feeds.lines.clone();
-        let question =
-            move |_: search::IsOver<'_>| Part::decode(lines.ask(&target, &words).ok()?.as_bytes()?);
-        let started = self.feeds.askers.start("feed-ask", self.front.net.wake_handle(), question);
-        started.map_or(Answer::Now(None), Answer::Later)
+        let ask = move |_: search::IsOver<'_>| {
+            Answer::decode(lines.ask(&target, &words).ok()?.as_bytes()?)
+        };
+        let started = self.feeds.askers.start("feed-ask", self.front.net.wake_handle(), ask);
+        started.map_or(Coming::Now(None), Coming::Later)
     }
 
     /// Passes answers on, asks the next questions, and wakes the clients whose entries have come.
     #[cold]
     pub(crate) fn tend_feeds(&mut self, keys: &mut Keyspace, now: Tick) {
-        for (token, task) in self.feeds.answers.extract_if(.., |(_, task)| task.is_done()) {
-            if let Some(output) = self.front.net.output(token) {
-                put_part(
-                    &mut ReplyWriter::new(output.chunk(), Protocol::Resp2),
-                    task.take().flatten(),
-                );
-                self.front.touch(token);
-            }
-        }
-        for (reader, shard, task) in self.feeds.parts.extract_if(.., |(.., task)| task.is_done()) {
+        self.send_answers();
+        for (reader, shard, task) in self.feeds.answers.extract_if(.., |(.., task)| task.is_done())
+        {
             keys.feeds.readers.receive(reader, shard, task.take().flatten());
             self.feeds.due = now;
         }
         if now < self.feeds.due {
             return;
         }
+        self.tend_source(keys, now);
         keys.remove_obsolete_feeds(|keys, key| self.may_write_key(keys, key, now));
         if self.open_slots(keys, now).is_none() {
             keys.feeds.readers.retain(&protocol::feeds::Feeds::default(), |_, _| false);
@@ -174,22 +159,25 @@ impl Node {
     }
 
     fn ask_shards(&mut self, keys: &mut Keyspace, now: Tick) {
-        let shards = match &self.sharding {
+        let serving = match &self.sharding {
             Some(sharding) => {
                 let with_slots = sharding.routes().shards.iter().filter(|it| !it.slots.is_empty());
                 with_slots.map(|route| route.shard).collect()
             }
             None => vec![keys.feeds.shard()],
         };
+        let former = self.feeds.former.iter().map(|it| (it.shard, it.last_change.map(Stamp)));
+        let (shards, stamp) = (Shards { serving, former: former.collect() }, keys.present_stamp());
         let clients = &self.front.clients;
         let is_waiting = |call: &Call| {
             let session = clients.by_id(ClientId(call.client)).and_then(|token| clients.get(token));
             session.is_some_and(|it| it.blocked.is_some() && it.commands == call.number)
         };
-        for (reader, shard, ask) in keys.feeds.readers.asks(&shards, is_waiting, now) {
-            match self.ask_shard(keys, shard, ask, now) {
-                Answer::Now(part) => keys.feeds.readers.receive(reader, shard, part),
-                Answer::Later(task) => self.feeds.parts.push((reader, shard, task)),
+        for (reader, shard, question) in keys.feeds.readers.asks((&shards, stamp), is_waiting, now)
+        {
+            match self.ask_shard(keys, shard, question, now) {
+                Coming::Now(answer) => keys.feeds.readers.receive(reader, shard, answer),
+                Coming::Later(task) => self.feeds.answers.push((reader, shard, task)),
             }
         }
     }
@@ -197,9 +185,7 @@ impl Node {
     /// Keeps a reader for each group, so that the group's lag is known, and its position moves past other keys' changes.
     fn tend_groups(&mut self, keys: &mut Keyspace, now: Tick) {
         keys.drop_stale_readers();
-        let masters =
-            || self.sharding.iter().flat_map(|it| &it.routes().shards).flat_map(|it| &it.master);
-        self.feeds.lines.retain(|node| masters().any(|master| master.node == node));
+        self.feeds.lines.retain(|node| self.feed_masters().any(|(_, master)| master.node == node));
         for feed in keys.feeds.all.clone().iter() {
             let key = feed.key();
             let may_write = self.may_write_key(keys, key.as_bytes(), now);
@@ -223,6 +209,7 @@ impl Node {
             at_home.flat_map(|feed| keys.feed_groups(feed).into_iter().map(move |it| (feed, it)));
         Vec::from_iter(groups.map(|(feed, (name, stored))| {
             let group = readers.known_group(&feed.name, &name);
+            let window = group.map(feed::Group::window);
             FeedGroup {
                 feed: feed.name.clone(),
                 name: String::from_utf8_lossy(&name).into_owned(),
@@ -230,17 +217,11 @@ impl Node {
                 consumers: group.map_or(0, |it| it.consumers() as u64),
                 pending: group.map_or(0, |it| it.pending() as u64),
                 waiting_since: group.and_then(feed::Group::waiting_since),
-                error: group.and_then(|it| Some(it.window().gap()?.0.clone())),
+                error: window
+                    .and_then(|it| it.gap().map(|gap| &*gap.0).or(it.failure()))
+                    .map(str::to_owned),
             }
         }))
-    }
-}
-
-/// The reply to `POLLUX CHANGES`. Null: this node cannot answer now.
-pub(crate) fn put_part(reply: &mut ReplyWriter<'_>, part: Option<Part>) {
-    match part {
-        Some(part) => reply.bulk(&part.encode()),
-        None => reply.null(),
     }
 }
 

@@ -18,6 +18,7 @@ impl Node {
             return;
         }
         let (owner, is_master) = (replication.identity().owner, replication.is_master());
+        self.feeds.former.clone_from(&routes.former);
         let mut former = self.sharding.take();
         if routes.shards.is_empty() {
             keys.serve_slots(None);

@@ -23,10 +23,10 @@ pub(super) const FRAME_BYTES: usize = 256 << 10;
 const STRING_PART_BYTES: usize = 1 << 20;
 
 /// Where records go; they are sealed.
-pub(super) type Sink<'s> = dyn FnMut(&[u8]) -> Result<(), SendError> + 's;
+pub(in crate::transfers) type Sink<'s> = dyn FnMut(&[u8]) -> Result<(), SendError> + 's;
 
 /// Reads one image.
-pub(super) struct Extract {
+pub(in crate::transfers) struct Extract {
     reader: Reader,
     thresholds: Thresholds,
     /// What the usage of keys means.
@@ -42,7 +42,7 @@ pub(super) struct Extract {
 
 impl Extract {
     /// For an image of `bytes` at `position`.
-    pub(super) fn new(
+    pub(in crate::transfers) fn new(
         grouping: &Grouping,
         (thresholds, access): (Thresholds, Access),
         position: Position,
@@ -68,7 +68,11 @@ impl Extract {
     }
 
     /// Reads on. Whether the image is complete.
-    pub(super) fn feed(&mut self, chunk: &[u8], send: &mut Sink<'_>) -> Result<bool, SendError> {
+    pub(in crate::transfers) fn feed(
+        &mut self,
+        chunk: &[u8],
+        send: &mut Sink<'_>,
+    ) -> Result<bool, SendError> {
         self.reader.feed(chunk);
         loop {
             match self.reader.next_event()? {

@@ -58,7 +58,7 @@ const HANDING_OVER: ErrorReply = ErrorReply::new(
 
 /// Why slots are copied no more.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SendError {
+pub(in crate::transfers) enum SendError {
     #[error("the connection failed, or the image cannot be read: {0}")]
     Io(#[from] io::Error),
     #[error("the log cannot be read: {0}")]
@@ -488,7 +488,7 @@ impl Sender {
 
     /// Waits for the image and sends its keys. Returns the position of the image.
     fn send_image(&mut self, pending: &PendingImage) -> Result<Position, SendError> {
-        let OrderedImage { mut source, position, bytes } = loop {
+        let OrderedImage { mut source, position, bytes, .. } = loop {
             self.keep_alive()?;
             if let Some(outcome) = pending.wait(HEARTBEAT) {
                 break outcome.map_err(SendError::NoImage)?;

@@ -1,5 +1,6 @@
 //! Change feeds over several shards: with real clients, and while the instance changes.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -7,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use testkit::client::{Client, Response};
 use testkit::cluster::{Instance, running};
-use testkit::feed::{Clients, PATTERN, read_all};
+use testkit::feed::{Clients, Entry, PATTERN, read_all};
 use testkit::followers::Programs;
 use testkit::site::Site;
 use testkit::wait::{eventually, until, until_ok};
@@ -56,13 +57,13 @@ fn skew_clocks(instance: &Instance<'_>) {
 }
 
 #[test]
-fn readers_rebuild_the_data_while_the_instance_grows_regroups_and_fails_over() {
+fn readers_rebuild_the_data_while_the_instance_is_scaled_regroups_and_fails_over() {
     let settings = ["keep-together-auto=no", "enable-debug-command=yes"].map(|it| ["--set", it]);
     let site = running(POLLUX, &[&["--shards", "1"], settings.as_flattened()].concat());
     let instance = Instance::ready(&site, "default");
     instance.client().say("SET user:earlier 1");
     site.run_line("feed create users --keys user:*");
-    site.run_line(&format!("feed create all --keys {PATTERN}"));
+    site.run_line(&format!("feed create all --keys {PATTERN} --snapshot"));
     instance.client().say("HSET user:first name Ada");
     real_clients_read(&site);
 
@@ -91,11 +92,79 @@ fn readers_rebuild_the_data_while_the_instance_grows_regroups_and_fails_over() {
             write_some();
         }
         compare();
+        // The reader of `users` sleeps through the removal of two shards.
+        let keys = Vec::from_iter((0..20).map(|it| format!("user:{it}")));
+        let mut position = "0".to_owned();
+        until_ok("the feed is read", || {
+            read_all(&mut instance.client(), "users", &mut position).map(drop)
+        });
+        keys.iter()
+            .for_each(|key| assert_eq!(instance.client().say(&format!("SET {key} 1")), ok()));
+        site.run_line("instance scale default --shards 1 --yes");
+        write_some();
+        compare();
+        // The home has a window at `position`, but not just before that.
+        let since = format!("{}-0", position.split_once('-').unwrap().0);
+        assert_eq!(
+            BTreeSet::from_iter(set_keys(&site, "users", since, 20)),
+            BTreeSet::from_iter(keys)
+        );
     });
     until("the group has no lag", || {
         let feeds: Value = serde_json::from_str(&site.run_line("feed list --json")).unwrap();
         feeds[0]["groups"][0]["lag_ms"] == 0
     });
+}
+
+/// The keys of the next `count` strings that are set after a position.
+fn set_keys(site: &Site, feed: &str, mut position: String, count: usize) -> Vec<String> {
+    let (mut client, mut keys) = (site.client(), Vec::new());
+    until("the entries have come", || {
+        let line = format!("XREAD BLOCK 1000 STREAMS pollux:feed:{feed} {position}");
+        for entry in Entry::all_of(&client.say(&line)).unwrap() {
+            keys.extend(
+                (entry.get("op") == b"set")
+                    .then(|| String::from_utf8_lossy(entry.get("key")).into_owned()),
+            );
+            position = entry.id;
+        }
+        keys.len() >= count
+    });
+    keys
+}
+
+#[test]
+fn a_slow_reader_goes_on_in_the_archive_and_gets_a_gap_without_it() {
+    let site = Site::running(POLLUX, &[]);
+    site.run_line("feed create users --keys user:*");
+    let mut client = site.client();
+    let keys = Vec::from_iter((0..70).map(|it| format!("user:{it}")));
+    for key in &keys {
+        assert_eq!(client.call(&[b"SET", b"other", &vec![b'x'; 1 << 20]]).unwrap(), ok());
+        assert_eq!(client.say(&format!("SET {key} 1")), ok());
+    }
+    let master = site.wait_ready()["master"].clone();
+    let first =
+        site.data().join(format!("nodes/{}/binlog/{:020}.binlog", master.as_str().unwrap(), 1));
+    assert!(first.exists());
+    // A backup waits for the archive.
+    site.run_line("backup create default");
+    site.run_line("instance set default log-consumer-bytes-max=0 log-retention-bytes=0");
+    until("the master has dropped its first segment", || {
+        client.say("INCR round");
+        client.say("SAVE");
+        !first.exists()
+    });
+    assert_eq!(set_keys(&site, "users", "0".to_owned(), keys.len()), keys);
+
+    site.run_line("backup policy default --schedule off --recovery-window off");
+    std::fs::rename(site.data().join("backups"), site.data().join("lost")).unwrap();
+    site.run(&["feed", "create", "again", "--from", "1h ago"]);
+    let reply = client.say("XREAD BLOCK 0 STREAMS pollux:feed:again 0");
+    assert!(
+        matches!(&reply, Response::Error(text) if text.contains("nor an archive")),
+        "{reply:?}"
+    );
 }
 
 /// The program of the guide. Dropping this value kills the program.
@@ -140,7 +209,7 @@ fn the_program_of_the_guide_keeps_a_table_equal_and_notices_a_restore() {
     };
     let write = |commands: &[&str]| commands.iter().for_each(|it| drop(site.client().say(it)));
     write(&["HSET user:1 name Ada", "SET other 1"]);
-    site.run_line("feed create users --keys user:*");
+    site.run_line("feed create users --keys user:* --snapshot");
     let copier = start();
     expect("user:1/name/Ada");
     drop(copier);

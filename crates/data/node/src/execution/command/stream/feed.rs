@@ -1,7 +1,7 @@
 //! The commands of streams on the key of a change feed. The entries come from the logs, and the key has only the groups.
 
-use ::feed::{Call, Found, Refusal, id};
-use catalog::KeyFlag;
+use ::feed::{Call, Found, Refusal, Viewer, id};
+use catalog::{CommandSpec, KeyFlag};
 use protocol::feeds::Feed;
 use wire::record::Stamp;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
@@ -27,7 +27,7 @@ const OTHER_DB: ErrorReply =
     ErrorReply::new("ERR the groups of a feed are in database 0. Use SELECT 0");
 const NO_LOG: ErrorReply = ErrorReply::new("ERR only a master with a log on disk serves a feed");
 const NO_RIGHTS: ErrorReply = ErrorReply::new(
-    "NOPERM User has no permissions to read all keys of this feed in all databases",
+    "NOPERM User has no permissions to read all keys of this feed in all databases, which a member of a group needs. XREAD gives the keys that the user may read",
 );
 const NOT_FOR_FEEDS: ErrorReply = ErrorReply::new(
     "ERR this key is a change feed, which takes only XREAD, XREADGROUP without CLAIM, XACK, XGROUP and XINFO GROUPS. Entries that are pending for 30 s are delivered again",
@@ -45,46 +45,33 @@ pub(super) fn refuse(keys: &Keyspace, key: &[u8]) -> CmdResult {
     keys.feeds.all.of_key(key).map_or(Ok(()), |_| Err(NOT_FOR_FEEDS.into()))
 }
 
-/// A feed shows its keys in all databases, so the user must be allowed to read all these keys.
-fn check_reader(
-    cx: &CommandContext<'_>,
-    feed: &Feed,
-    args: &Args<'_>,
-    read: &Read<'_>,
-) -> CmdResult {
-    if cx.keys.is_replica() || cx.keys.log().is_none() || !cx.keys.takes_checkpoints() {
-        return Err(NO_LOG.into());
-    }
+/// Whether the user may read all keys of the feed, in all databases.
+fn may_read_all(cx: &CommandContext<'_>, feed: &Feed, spec: &CommandSpec, args: &Args<'_>) -> bool {
     let user = &cx.session.user;
-    let name: &[u8] = if read.group.is_some() { b"xreadgroup" } else { b"xread" };
-    let spec = catalog::find(name).expect("the catalog has the command");
     let may_read = |db| {
         feed.prefixes().all(|it| {
             acl::may_use_prefix(user, Some(db), spec, args, (it.as_bytes(), KeyFlag::Access))
         })
     };
-    if user.is_unrestricted() || (0..cx.keys.databases()).all(may_read) {
-        Ok(())
-    } else {
-        Err(NO_RIGHTS.into())
-    }
+    user.is_unrestricted() || (0..cx.keys.databases()).all(may_read)
 }
 
-fn beginning(keys: &Keyspace, feed: &Feed) -> StreamId {
+/// The position before the oldest change of the feed.
+fn first_change(keys: &Keyspace, feed: &Feed) -> StreamId {
     id::after(Stamp::before(feed.since), keys.feeds.shard())
 }
 
 fn end(keys: &Keyspace, feed: &Feed) -> StreamId {
-    keys.feed_end().max(beginning(keys, feed))
+    keys.feed_end().max(first_change(keys, feed))
 }
 
-/// The position at argument `at`. `0` is the beginning of the feed.
+/// The position at argument `at`. `0` is the beginning of the feed, which may be a snapshot.
 fn position(keys: &Keyspace, feed: &Feed, args: &Args<'_>, at: usize) -> Result<StreamId, Stop> {
     if args.key(at) == b"$" {
         return Ok(end(keys, feed));
     }
     let given = ids::strict(args, at, 0)?;
-    Ok(if given == StreamId::MIN { beginning(keys, feed) } else { given })
+    Ok(if given == StreamId::MIN && !feed.has_snapshot { first_change(keys, feed) } else { given })
 }
 
 /// The position that the feed's key has for a group.
@@ -104,7 +91,12 @@ fn stored(cx: &CommandContext<'_>, feed: &Feed, group: &[u8]) -> Result<Option<S
 pub(super) fn read(cx: &mut CommandContext<'_>, args: &Args<'_>, read: &Read<'_>) -> CmdResult {
     let [key] = read.keys[..] else { return Err(NOT_ALONE.into()) };
     let feed = of_key(cx.keys, key).expect("the caller has found a feed");
-    check_reader(cx, &feed, args, read)?;
+    if cx.keys.is_replica() || cx.keys.log().is_none() || !cx.keys.takes_checkpoints() {
+        return Err(NO_LOG.into());
+    }
+    let name: &[u8] = if read.group.is_some() { b"xreadgroup" } else { b"xread" };
+    let spec = catalog::find(name).expect("the catalog has the command");
+    let is_limited = !may_read_all(cx, &feed, spec, args);
     let call = Call {
         client: cx.session.id.0,
         number: cx.session.commands,
@@ -114,13 +106,19 @@ pub(super) fn read(cx: &mut CommandContext<'_>, args: &Args<'_>, read: &Read<'_>
     };
     let start = cx.reply.buffer().len();
     let (found, after) = match read.group {
+        // The group's position would pass the entries that this member cannot get.
+        Some(_) if is_limited => return Err(NO_RIGHTS.into()),
         Some(names) => (read_group(cx, (&feed, names), (args, read), call)?, None),
         // A proxy asks for the last entry to learn what `$` means.
         None if args.key(read.ids_at) == b"+" => (Found::Progress(end(cx.keys, &feed)), None),
         None => {
             let after = position(cx.keys, &feed, args, read.ids_at)?;
-            let put = |entry: &feed::Entry| cx.reply.buffer().extend_from_slice(entry.bytes());
-            (cx.keys.feeds.readers.read(&feed, after, call, put).map_err(error_of)?, Some(after))
+            let user = &cx.session.user;
+            let may_read = |db, key: &[u8]| acl::may_read_key(user, (db, key), spec, args);
+            let viewer = is_limited.then(|| Viewer { name: user.name(), may_read: &may_read });
+            let put = |entry: &feed::Entry| entry.put(cx.reply.buffer());
+            let found = cx.keys.feeds.readers.read(&feed, (after, viewer), call, put);
+            (found.map_err(|it| error_of(it, &feed))?, Some(after))
         }
     };
     let count = match found {
@@ -160,11 +158,11 @@ fn read_group(
     let stored = stored(cx, feed, group)?.ok_or_else(|| no_group(read.keys[0], group))?;
     let is_new = args.key(read.ids_at) == b">";
     let pending_after = (!is_new).then(|| ids::strict(args, read.ids_at, 0)).transpose()?;
-    let put = |entry: &feed::Entry| cx.reply.buffer().extend_from_slice(entry.bytes());
+    let put = |entry: &feed::Entry| entry.put(cx.reply.buffer());
     let wanted = (consumer, pending_after, read.is_noack);
     let found = cx.keys.feeds.readers.read_group((feed, group, stored), wanted, call, put);
     cx.keys.store_position(feed, group, stored);
-    found.map_err(error_of)
+    found.map_err(|it| error_of(it, feed))
 }
 
 /// `after`: the position of an XREAD, which later runs must keep.
@@ -187,15 +185,25 @@ fn wait(keys: &Keyspace, args: &Args<'_>, read: &Read<'_>, after: Option<StreamI
     })
 }
 
-fn error_of(refusal: Refusal) -> Stop {
+fn error_of(refusal: Refusal, feed: &Feed) -> Stop {
+    let remedy = if feed.has_snapshot {
+        "0, which gives the present keys"
+    } else {
+        "$, and copy the present keys"
+    };
     Stop::Error(match refusal {
         Refusal::Gap(gap) => format!(
-            "FEEDGAP The feed cannot go on from this position: {}. Start again at $, and copy the present keys",
+            "FEEDGAP The feed cannot go on from this position: {}. Start again at {remedy}",
             gap.0
         )
         .into(),
-        Refusal::TooManyReaders => ErrorReply::new("ERR too many clients wait for feeds. Let them share a group"),
-        Refusal::TooManyConsumers => ErrorReply::new("ERR this group of a feed has too many consumers"),
+        Refusal::NoSnapshot(why) => format!("TRYAGAIN The snapshot has failed: {why}").into(),
+        Refusal::TooManyReaders => {
+            ErrorReply::new("ERR too many clients wait for feeds. Let them share a group")
+        }
+        Refusal::TooManyConsumers => {
+            ErrorReply::new("ERR this group of a feed has too many consumers")
+        }
     })
 }
 
