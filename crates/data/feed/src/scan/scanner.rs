@@ -22,6 +22,8 @@ use crate::message::{Ask, Entries, Gap, Part, Place, Span};
 const LOG_BYTES_MAX: usize = 8 << 20;
 /// The bound of [`Ask::bytes_max`].
 const ENTRY_BYTES_MAX: u32 = 4 << 20;
+/// An answer that has more than this will probably become full (bytes).
+const FEW_BYTES: usize = 16 << 10;
 
 /// A place between two records, and the number of entries before that place.
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +78,10 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    fn bytes_max(&self) -> usize {
+        self.ask.bytes_max.min(ENTRY_BYTES_MAX) as usize
+    }
+
     fn here(&self) -> Cut {
         Cut { place: self.last, entries: self.spans.len() }
     }
@@ -94,9 +100,7 @@ impl<'a> Scanner<'a> {
         }
         self.last = Place { op: record.head.opid.get(), stamp: label.stamp.0 };
         self.log_bytes += HEADER_BYTES + record.payload.len();
-        if self.bytes.len() >= self.ask.bytes_max.min(ENTRY_BYTES_MAX) as usize
-            || self.log_bytes >= LOG_BYTES_MAX
-        {
+        if self.bytes.len() >= self.bytes_max() || self.log_bytes >= LOG_BYTES_MAX {
             self.end = self.end.or(Some(self.here()));
         }
         let is_done = self.end.is_some() && self.step.is_none() && self.open.is_empty();
@@ -105,6 +109,10 @@ impl<'a> Scanner<'a> {
 
     fn add_entry(&mut self, record: &Record<'_>) {
         let (before, label) = (self.here(), record.head.label);
+        if self.bytes.len() >= FEW_BYTES {
+            // Growing step by step would copy the entries several times.
+            self.bytes.reserve((self.bytes_max() + FEW_BYTES).saturating_sub(self.bytes.len()));
+        }
         if let Some(span) = self.translator.put(record, label.stamp.0, &mut self.bytes) {
             self.spans.push(Some(span));
             if label.purpose == Purpose::TENTATIVE {
@@ -162,7 +170,9 @@ impl<'a> Scanner<'a> {
         let has_more = self.end.is_some() && undecided.is_none() && gap.is_none();
         let spans = Vec::from_iter(self.spans.into_iter().flatten());
         self.bytes.truncate(spans.last().map_or(0, |span| span.end));
-        self.bytes.shrink_to_fit();
+        if self.bytes.len() < self.bytes.capacity() / 2 {
+            self.bytes.shrink_to_fit();
+        }
         let entries = Entries { spans, bytes: self.bytes };
         Part { reached: Some(place), has_more, gap, entries, ..part }
     }
