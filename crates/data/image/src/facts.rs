@@ -63,7 +63,7 @@ impl Facts {
     }
 
     /// Takes note of a fact, if it is one of these.
-    pub(super) fn note(&mut self, name: &[u8], value: &[u8]) {
+    pub fn note(&mut self, name: &[u8], value: &[u8]) {
         let number = || parse_i64(value).and_then(|number| u64::try_from(number).ok());
         if name == aux::OPID.as_bytes() {
             self.opid = number();

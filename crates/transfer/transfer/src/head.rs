@@ -55,7 +55,13 @@ impl Head {
         Ok((head, start))
     }
 
-    /// Memory that the data took; 0: not known. What else there is to know [`image::Facts`] has.
+    pub(crate) fn facts(&self) -> image::Facts {
+        let mut facts = image::Facts::default();
+        self.facts.iter().for_each(|(name, value)| facts.note(name, value));
+        facts
+    }
+
+    /// Memory that the data took; 0: not known.
     pub(crate) fn memory_bytes(&self) -> u64 {
         let memory = self.facts.iter().find(|(name, _)| name == MEMORY);
         let memory = memory.and_then(|(_, value)| parse_i64(value));

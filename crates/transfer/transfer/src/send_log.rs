@@ -8,16 +8,20 @@ use std::thread;
 use std::time::Duration;
 
 use api::{JobOrder, SendLog};
+use base::{OpId, UnixMs};
 use protocol::Verb;
 use protocol::feeds::ArchiveWant;
 use remote::Connection;
+use wire::effect::Effect;
+use wire::record::{self, Flags, Label, Purpose};
 use wire::resp::response::Response;
 
 use crate::catalog::{Leg, Line, Route};
 use crate::error::TransferError;
+use crate::head::Head;
 use crate::keys::link;
 use crate::listing::Listing;
-use crate::names::{InstanceFolder, ShardFolder};
+use crate::names::{FileName, InstanceFolder, ShardFolder};
 use crate::records::{Records, visit};
 use crate::store::Store;
 
@@ -45,11 +49,10 @@ pub(crate) fn send(order: &JobOrder, task: &SendLog) -> Result<bool, TransferErr
     if task.end.is_some_and(|end| line.history().position(end.opid) != end) {
         return Ok(false);
     }
-    let sent = legs_after(&store, folder, &line, task.want.after).and_then(|legs| {
-        let Some(end) = legs.last().map(|leg| line.history().position(leg.last)) else {
-            return Ok(false);
-        };
-        connect()?.take_all(Records::new(&store, folder, &Route { image: None, legs, end }))
+    let archive = Archive { store: &store, folder, line: &line };
+    let sent = archive.rest_after(task.want.after).and_then(|rest| {
+        let Some(Rest { stand_in, route }) = rest else { return Ok(false) };
+        connect()?.take_all(&stand_in, Records::new(&store, folder, &route))
     });
     match sent {
         Err(error) if error.is_damage() => {
@@ -60,46 +63,80 @@ pub(crate) fn send(order: &JobOrder, task: &SendLog) -> Result<bool, TransferErr
     }
 }
 
-/// The legs up to the next hole, from the last record that is not newer than the stamp `after`. Empty if no record follows that one.
-fn legs_after(
-    store: &Store,
+struct Archive<'a> {
+    store: &'a Store,
     folder: ShardFolder,
-    line: &Line,
-    after: u64,
-) -> Result<Vec<Leg>, TransferError> {
-    // The last op of a leg that is not newer than `after`, or only the first such op.
-    let passed_in = |leg: &Leg, is_first_enough: bool| {
-        let mut passed = None;
-        visit(store, folder, leg, |record| {
-            let is_passed = record.head.dated_label().stamp.0 <= after;
-            passed = is_passed.then_some(record.head.opid.get()).or(passed);
-            if is_passed && !is_first_enough {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
+    line: &'a Line,
+}
+
+/// The records to send, up to the next hole. The first is the last record that the reader has passed.
+struct Rest {
+    /// Takes the place of that first record if the archive has only an image there.
+    stand_in: Vec<u8>,
+    route: Route,
+}
+
+impl Archive<'_> {
+    /// `None`: the archive lacks the changes right after this stamp.
+    fn rest_after(&self, after: u64) -> Result<Option<Rest>, TransferError> {
+        let (legs, mut low, mut high) = (self.line.legs(), 0, self.line.legs().len());
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.passed_in(&Leg { last: legs[middle].first, ..legs[middle] }, after)? {
+                Some(_) => low = middle + 1,
+                None => high = middle,
             }
-        })
-        .map(|()| passed)
-    };
-    let (legs, mut low, mut high) = (line.legs(), 0, line.legs().len());
-    while low < high {
-        let middle = low + (high - low) / 2;
-        match passed_in(&legs[middle], true)? {
-            Some(_) => low = middle + 1,
-            None => high = middle,
         }
+        let at = low.saturating_sub(1);
+        let Some(first) = legs.get(at) else { return Ok(None) };
+        let (passed, stand_in) = match self.passed_in(first, after)? {
+            Some(op) => (op, Some(Vec::new())),
+            None => (first.first - 1, self.stand_in(first.first - 1, after)?),
+        };
+        let is_next = |pair: &&[Leg]| pair[0].last + 1 == pair[1].first;
+        let count = 1 + legs[at..].windows(2).take_while(is_next).count();
+        let mut legs = legs[at..at + count].to_vec();
+        legs[0].first = first.first.max(passed);
+        let end = self.line.history().position(legs[count - 1].last);
+        let route = Route { image: None, legs, end };
+        Ok(stand_in.filter(|_| end.opid > passed).map(|stand_in| Rest { stand_in, route }))
     }
-    let (at, passed) = match low.checked_sub(1) {
-        Some(at) => (at, passed_in(&legs[at], false)?),
-        // A log that begins with the first op has all changes of its shard.
-        None => (0, legs.first().filter(|leg| leg.first == 1).map(|_| 0)),
-    };
-    let Some(passed) = passed else { return Ok(Vec::new()) };
-    let following =
-        legs[at..].windows(2).take_while(|pair| pair[0].last + 1 == pair[1].first).count();
-    let mut legs = legs[at..=at + following].to_vec();
-    legs[0].first = legs[0].first.max(passed);
-    Ok(if legs[following].last > passed { legs } else { Vec::new() })
+
+    /// The last op of a leg that is not newer than the stamp `after`.
+    fn passed_in(&self, leg: &Leg, after: u64) -> Result<Option<u64>, TransferError> {
+        let mut passed = None;
+        visit(self.store, self.folder, leg, |record| {
+            if record.head.dated_label().stamp.0 > after {
+                return ControlFlow::Break(());
+            }
+            passed = Some(record.head.opid.get());
+            ControlFlow::Continue(())
+        })?;
+        Ok(passed)
+    }
+
+    /// A record for the op before the archive's log. `None`: the shard may have changes between `after` and that op.
+    fn stand_in(&self, op: u64, after: u64) -> Result<Option<Vec<u8>>, TransferError> {
+        let Some(image) = self.line.images().iter().find(|it| it.position.opid == op) else {
+            return Ok((op == 0).then(Vec::new));
+        };
+        let file = self.folder.file(&FileName::Image(image.position));
+        let read = Head::read(&mut self.store.read(&file)?);
+        let stamps =
+            read.map_err(|error| TransferError::reading(&file, &error))?.0.facts().log_stamps;
+        let Some(stamps) = stamps.filter(|it| it.of_change.0 <= after) else { return Ok(None) };
+        let mut bytes = Vec::new();
+        if let Some(opid) = OpId::new(op) {
+            let label = Label { purpose: Purpose::INTERNAL, stamp: stamps.of_change };
+            let (epoch, time) = (image.position.epoch, UnixMs(0));
+            let head = record::Head { opid, epoch, time, label, flags: Flags::NONE, db: 0 };
+            let start = record::open(&mut bytes, &head);
+            Effect::Tick.encode(&mut bytes);
+            record::close(&mut bytes, start);
+            record::seal(&mut bytes);
+        }
+        Ok(Some(bytes))
+    }
 }
 
 struct Master {
@@ -115,9 +152,16 @@ impl Master {
     }
 
     /// Returns `false` if the records belong to another history than the master's.
-    fn take_all(&mut self, mut records: Records<'_>) -> Result<bool, TransferError> {
-        while let Some(groups) = records.next(CHUNK_BYTES)? {
-            let mut reply = self.call(&[&groups.bytes])?;
+    fn take_all(
+        &mut self,
+        stand_in: &[u8],
+        mut records: Records<'_>,
+    ) -> Result<bool, TransferError> {
+        let chunks = std::iter::from_fn(|| records.next(CHUNK_BYTES).transpose());
+        for chunk in
+            [Ok(stand_in.to_vec())].into_iter().chain(chunks.map(|it| it.map(|it| it.bytes)))
+        {
+            let mut reply = self.call(&[&chunk?])?;
             while reply.as_bytes() == Some(ArchiveWant::WAIT.as_bytes()) {
                 thread::sleep(WAIT_PAUSE);
                 reply = self.call(&[b""])?;

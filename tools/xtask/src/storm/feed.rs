@@ -1,4 +1,4 @@
-//! Readers rebuild an instance from its change feed alone, while the instance is scaled, fails over and regroups its keys.
+//! Readers rebuild an instance from its change feed alone, while the instance is scaled, upgraded, fails over and regroups its keys.
 //!
 //! Beside the readers of `testkit::feed`, `pollux changes` runs as a process that is killed after a few seconds.
 //! It runs only between some steps, so it needs the archives of shards that are gone by then.
@@ -15,9 +15,9 @@ use testkit::client::Client;
 use testkit::cluster::list;
 use testkit::feed::{Clients, Copy, Entry, PATTERN};
 
-use super::Storm;
 use super::operations::{erase, failover_of};
 use super::operator::Operator;
+use super::{Storm, upgrade};
 
 const INSTANCE: &str = "fed";
 const STEPS: usize = 6;
@@ -72,12 +72,13 @@ pub(super) fn run(operator: &mut Operator<'_>, port: u16) -> Result<()> {
 }
 
 fn step(operator: &mut Operator<'_>, shards: &mut usize) -> Result<()> {
-    match operator.random.between(0, 3) {
-        0 | 1 => {
+    match operator.random.between(0, 9) {
+        0..=4 => {
             *shards = (*shards + operator.random.between(0, SHARDS_MAX - 2)) % SHARDS_MAX + 1;
             operator.command(&format!("instance scale {INSTANCE} --shards {shards} --yes"))
         }
-        2 => {
+        5 => upgrade::run(operator),
+        6 | 7 => {
             let groups = operator.random.pick(&["", "in:l*", "in:s*,in:h*", "in:*,pollux:*"]);
             operator.command(&format!("instance set {INSTANCE} keep-together={groups} --yes"))
         }
@@ -140,6 +141,7 @@ fn entry_of(line: &serde_json::Map<String, Value>) -> Option<Entry> {
         }
     }
     let field = |(name, value): (String, &Value)| match value {
+        Value::String(text) => Some((name.into_bytes(), text.clone().into_bytes())),
         Value::Number(number) => Some((name.into_bytes(), number.to_string().into_bytes())),
         other => Some((
             name.into_bytes(),

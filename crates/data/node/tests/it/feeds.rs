@@ -188,6 +188,26 @@ fn a_group_shares_a_snapshot_between_its_first_and_its_last_entry() {
 }
 
 #[test]
+fn a_snapshot_waits_for_disk_space_and_says_so() {
+    with_node_of(
+        tempfile::tempdir().unwrap().path(),
+        &[("feeds", "f+snapshot=in:*")],
+        |_, client| {
+            ask(client, "SET in:1 a");
+            assert_eq!(ask(client, "CONFIG SET disk-low-bytes 1000000gb"), "+OK\r\n");
+            until("the disk counts as short", || ask(client, "SET out a").starts_with('-'));
+            let reply = ask(client, "XREAD BLOCK 0 STREAMS pollux:feed:f 0");
+            assert!(reply.starts_with("-TRYAGAIN") && reply.contains("no room"), "{reply}");
+            ask(client, "CONFIG SET disk-low-bytes 0");
+            let all = eventually("the snapshot", || {
+                feed::read_all(client, "f", &mut "0".to_owned()).ok()
+            });
+            assert_eq!(keys(&all), " in:1 ");
+        },
+    );
+}
+
+#[test]
 fn a_blocked_reader_gets_only_later_changes() {
     with_feed(|address, client| {
         ask(client, "SET in:before 1");

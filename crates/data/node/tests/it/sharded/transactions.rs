@@ -4,7 +4,8 @@ use base::{ShardId, Slot};
 use protocol::Verb;
 use protocol::proxied::Note;
 use testkit::client::{self, Client};
-use testkit::wait::until;
+use testkit::feed::read_all;
+use testkit::wait::{eventually, until};
 use transactions::message::{
     self, Command, Failure, Header, Id, Numbered, Regroup, Request, Response, State, Step, Then,
     Work, decode,
@@ -69,6 +70,23 @@ fn the_writes_of_a_lost_or_silent_coordinator_are_undone_and_never_seen() {
     }
     client.say("RPUSH hello final");
     assert_eq!(text(&waiter.hear()), "final");
+}
+
+#[test]
+fn the_snapshot_of_a_feed_waits_for_an_open_transaction() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    agent.order(r#"SETTINGS {"instance":"shop","params":{"feeds":"f+snapshot=*"},"users":{}}"#);
+    let mut routes = shards("0-16383", &[at(1, here)], "");
+    routes.truncate(1);
+    tell(&mut agent, 1, routes);
+    let (mut client, mut link) = (agent.make_master(1, here, LONG_MS), node.proxy());
+    check(&mut client, &[("SET bar old", "OK")]);
+    send(&mut link, &step(1, 1, &["SET bar undone"], Then::Prepare));
+    assert_eq!(client.say("XREAD BLOCK 300 STREAMS pollux:feed:f 0"), client::Response::Null);
+    send(&mut link, &Request::End { id: id(1), is_committed: false });
+    let entries =
+        eventually("the snapshot", || read_all(&mut client, "f", &mut "0".to_owned()).ok());
+    assert_eq!(entries[1].line(), "db=0 key=bar type=string op=set value=old expires=never");
 }
 
 #[test]

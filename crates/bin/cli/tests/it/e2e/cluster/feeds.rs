@@ -134,20 +134,28 @@ fn set_keys(site: &Site, feed: &str, mut position: String, count: usize) -> Vec<
 }
 
 #[test]
-fn a_slow_reader_goes_on_in_the_archive_and_gets_a_gap_without_it() {
-    let site = Site::running(POLLUX, &[]);
+fn a_slow_reader_goes_on_in_the_archive_and_gets_a_gap_before_it() {
+    let site = running(POLLUX, &["--shards", "1", "--replicas", "0"]);
+    let mut client = Instance::ready(&site, "default").client();
+    // The archive begins after the feed, with a checkpoint that has no change of the feed's time.
+    let store = site.data().join("store");
+    client.say("INCR round");
     site.run_line("feed create users --keys user:*");
-    let mut client = site.client();
+    for command in [&format!("XGROUP CREATE {STREAM} g 0"), "SAVE"] {
+        assert_eq!(client.say(command), ok());
+    }
+    site.run_line(&format!("backup policy default --store {}", store.display()));
+    // A backup waits for the archive.
+    site.run_line("backup create default");
     let keys = Vec::from_iter((0..70).map(|it| format!("user:{it}")));
     for key in &keys {
         assert_eq!(client.call(&[b"SET", b"other", &vec![b'x'; 1 << 20]]).unwrap(), ok());
         assert_eq!(client.say(&format!("SET {key} 1")), ok());
     }
-    let master = site.wait_ready()["master"].clone();
+    let master = site.shard().unwrap()["master"].clone();
     let first =
         site.data().join(format!("nodes/{}/binlog/{:020}.binlog", master.as_str().unwrap(), 1));
     assert!(first.exists());
-    // A backup waits for the archive.
     site.run_line("backup create default");
     site.run_line("instance set default log-consumer-bytes-max=0 log-retention-bytes=0");
     until("the master has dropped its first segment", || {
@@ -157,8 +165,6 @@ fn a_slow_reader_goes_on_in_the_archive_and_gets_a_gap_without_it() {
     });
     assert_eq!(set_keys(&site, "users", "0".to_owned(), keys.len()), keys);
 
-    site.run_line("backup policy default --schedule off --recovery-window off");
-    std::fs::rename(site.data().join("backups"), site.data().join("lost")).unwrap();
     site.run(&["feed", "create", "again", "--from", "1h ago"]);
     let reply = client.say("XREAD BLOCK 0 STREAMS pollux:feed:again 0");
     assert!(
