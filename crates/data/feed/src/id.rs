@@ -47,7 +47,7 @@ impl InSnapshot {
     }
 }
 
-/// All images of the snapshot with this time are newer than this stamp, and so are the changes after the snapshot.
+/// Each shard reaches this stamp before it makes its image. So the changes after a snapshot have higher IDs than the snapshot.
 pub fn end_of_snapshot_time(taken: UnixMs) -> Stamp {
     Stamp::before(taken.plus_ms(1))
 }

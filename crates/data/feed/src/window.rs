@@ -31,11 +31,11 @@ const BUSY_MS: u64 = 10;
 const QUIET_MS: u64 = 20;
 const UNUSED_MS: u64 = 1_000;
 
-/// The shards of the instance, each with the stamp of its last change if the shard has given all its slots away.
+/// The shards whose logs a feed reads.
 #[derive(Clone, Debug, Default)]
 pub struct Shards {
     pub serving: Vec<ShardId>,
-    /// `None`: the last change is not known yet.
+    /// The shards that have given all their slots away, each with the stamp of its last change, if that stamp is known.
     pub former: Vec<(ShardId, Option<Stamp>)>,
 }
 
@@ -80,8 +80,9 @@ impl Source {
 pub struct Window {
     /// The position at which the window began.
     first: StreamId,
-    /// The first two phases of a window that begins with a snapshot.
+    /// Set while the window reads the images of a snapshot.
     snapshot: Option<Snapshot>,
+    /// Set after the images, until the snapshot ends.
     catch_up: Option<CatchUp>,
     /// The newest last change of a former shard.
     former_end: Stamp,

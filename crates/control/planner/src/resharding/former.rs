@@ -31,7 +31,7 @@ pub(super) fn log_ends(
     }))
 }
 
-/// Why feeds still need the shard. `None`: the shard may go.
+/// The thing that the removal of the shard waits for. `None`: the shard may go.
 pub(super) fn why_kept(
     desired: &State,
     observed: &Observed,
@@ -42,18 +42,17 @@ pub(super) fn why_kept(
     if observed.resharding.empty_ms(id, now) >= KEPT_MS_MAX {
         return None;
     }
-    let kept =
-        |until: &str| format!("{id} stays for the change feeds until {until}, at most 10 minutes");
-    let Some(end) = former.end else { return Some(kept("its master reports its last change")) };
+    let kept = |what: &str| format!("{what} {id}, for the change feeds (at most 10 minutes)");
+    let Some(end) = former.end else { return Some(kept("the master of")) };
     if desired.backups_of(&instance.name).policy.window_seconds > 0 {
         let mut ends =
             observed.backups.archives_of(id).filter_map(|(_, it)| Some(it.reach?.1.position));
-        return (!ends.any(|it| it >= end.position)).then(|| kept("its log is archived"));
+        return (!ends.any(|it| it >= end.position)).then(|| kept("the archive of"));
     }
     let shards = instance.shards.iter().filter_map(|id| desired.shards.get(id));
     let may_need_log = shards.filter(|shard| !shard.slots.is_empty()).any(|shard| {
         let log = observed.live_master(desired, shard, now).and_then(|it| it.feed_log.as_ref());
         log.is_none_or(|it| it.oldest_reader.is_some_and(|stamp| stamp < end.last_change))
     });
-    may_need_log.then(|| kept("their readers have its changes"))
+    may_need_log.then(|| kept("the readers of"))
 }

@@ -90,7 +90,9 @@ fn scale_on(shop: &mut Shop, ms: u64) {
 #[test]
 fn feeds_keep_an_empty_shard_until_they_can_do_without_its_log() {
     let former = |shop: &Shop| routes(&shop.state, "a")["shop"].former.clone();
-    for (window_seconds, waits_for) in [(3600, "its log is archived"), (0, "their readers have")] {
+    for (window_seconds, waits_for) in
+        [(3600, "the archive of shard-2"), (0, "the readers of shard-2")]
+    {
         let mut shop = Shop::new(&[("feeds", "all=*")]);
         shop.state.backups.get_or_default("shop".to_owned()).policy.window_seconds = window_seconds;
         empty_third_shard(&mut shop);

@@ -44,7 +44,7 @@ pub(crate) struct Shard<'a> {
     pub(crate) now: Tick,
 }
 
-/// A part of an image that takes disk space. Dropping it waits for the disk.
+/// The file of an image, or the order for that file. Dropping this value waits for the disk.
 #[derive(Debug)]
 pub(crate) enum Content {
     Ordered(PendingImage),

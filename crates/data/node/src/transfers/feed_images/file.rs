@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use base::{Grouping, Position, Times};
 use feed::{Answer, ImageState};
@@ -15,6 +15,8 @@ use crate::data::keyspace::Keyspace;
 use crate::transfers::moves::extract::Extract;
 
 const READ_BYTES: u64 = 128 << 10;
+/// An answer ends with the record that reaches this size. One read may complete a string of hundreds of megabytes.
+const ANSWER_BYTES: usize = 1 << 20;
 /// One answer skips at most this many reads on its way to the wanted record.
 const SKIPPED_READS_MAX: usize = 128;
 /// Two readers may share a snapshot, if the second begins at an ID of the first.
@@ -111,7 +113,7 @@ impl ImageFile {
 /// The work of one answer.
 #[derive(Debug)]
 pub(crate) struct Read {
-    pub(super) file: std::sync::Arc<ImageFile>,
+    pub(super) file: Arc<ImageFile>,
     pub(super) patterns: Vec<String>,
     pub(super) from: u64,
     pub(super) times: Times,
@@ -131,9 +133,15 @@ impl Read {
             }
         }
         let records = record::checked(&cursor.records).skip((from - cursor.numbers.0) as usize);
+        let (mut bytes, mut next) = (0, from);
+        let records = records.take_while(|record| {
+            let has_room = bytes < ANSWER_BYTES;
+            (bytes, next) = (bytes + record.payload.len(), next + u64::from(has_room));
+            has_room
+        });
         let entries = feed::keys_of_image(records, from, (&patterns, times));
-        let next = (!cursor.is_complete).then_some(cursor.numbers.1.max(from));
-        file.is_read.store(cursor.is_complete, Ordering::Relaxed);
+        let next = (!cursor.is_complete || next < cursor.numbers.1).then_some(next);
+        file.is_read.store(next.is_none(), Ordering::Relaxed);
         file.keep_cursor(cursor);
         Answer::Keys { entries, next }
     }
