@@ -1,7 +1,7 @@
 //! An entry in the memory of the home. [`format`] says how an effect becomes an entry.
 
+mod fields;
 mod format;
-mod rights;
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -114,7 +114,7 @@ impl Group {
         let first = self.items.front().map(|(entry, _)| entry).or(self.window.first_ready());
         let in_snapshot = (self.window.is_in_snapshot() && self.position != StreamId::MIN)
             .then_some(self.position);
-        first.map(|entry| entry.id).or(in_snapshot).map(|id| UnixMs(id.ms))
+        first.map(Entry::time).or(in_snapshot.map(|id| UnixMs(id.ms)))
     }
 
     pub fn window(&self) -> &Window {

@@ -91,11 +91,11 @@ pub fn scan_former(
 }
 
 /// The time up to which the log has lost its changes, or loses them soon. Blocks on the disk.
-pub fn expiring_until(log: &Log) -> Option<UnixMs> {
+pub fn expiring_until(log: &Log, times: Times) -> Option<UnixMs> {
     let op = log.expiring().or(log.oldest().filter(|oldest| *oldest > OpId::FIRST))?;
     let Step::Records(records) = log.cursor(op).next(Duration::ZERO).ok()? else { return None };
     let first = record::checked(records.bytes()).next()?;
-    Some(first.head.dated_label().stamp.time())
+    Some(times.to_system(first.head.time))
 }
 
 impl Failure {

@@ -53,7 +53,7 @@ pub(crate) struct Options {
     #[arg(long)]
     only: Option<String>,
     /// Only the mistakes of one check: decisions, mastership, replication, cuts, images, fences, moves, crash-states, regions,
-    /// transactions or cache
+    /// transactions, cache or feeds
     #[arg(long)]
     check: Option<String>,
 }
@@ -116,6 +116,7 @@ impl Check {
             Check::Regions => "regions",
             Check::Transactions => "transactions",
             Check::Cache => "cache",
+            Check::Feeds => "feeds",
         }
     }
 
@@ -132,13 +133,19 @@ impl Check {
             Check::Regions => ("merge", &["simulation::regions_converge_through_all_faults"]),
             Check::Transactions => ("transactions", &[]),
             Check::Cache => ("cache", &[]),
+            Check::Feeds => ("node", &["feed"]),
         }
     }
 
     /// How much it looks at: several times what an ordinary run of the tests does.
     fn extent(self) -> Option<(&'static str, &'static str)> {
         match self {
-            Check::Decisions | Check::Cuts | Check::Images | Check::Fences | Check::Moves => None,
+            Check::Decisions
+            | Check::Cuts
+            | Check::Images
+            | Check::Fences
+            | Check::Moves
+            | Check::Feeds => None,
             Check::Mastership => Some(("SEEDS", "600")),
             Check::Replication => Some(("CUTS_SEEDS", "1000")),
             Check::CrashStates => Some(("CRASH_STATES", "10000")),

@@ -26,6 +26,8 @@ pub(super) enum Check {
     Transactions,
     /// `cache::it`: proxies that cache hot keys.
     Cache,
+    /// `node::it`, the tests with a change feed.
+    Feeds,
 }
 
 pub(super) struct Mistake {
@@ -536,5 +538,54 @@ pub(super) const MISTAKES: &[Mistake] = &[
         file: "data/cache/src/replies.rs",
         right: "self.remove_shard(lost)",
         wrong: "()",
+    },
+    Mistake {
+        check: Check::Feeds,
+        what: "a feed has writes that a failover may take back",
+        file: "data/node/src/server/node/feeds/source.rs",
+        right: "keys.newest_held(keys.newest_op(), is_replicated)",
+        wrong: "keys.newest_op()",
+    },
+    Mistake {
+        check: Check::Feeds,
+        what: "a taker's stamps may be older than the giver's",
+        file: "data/node/src/transfers/moves/take.rs",
+        right: "keys.mark_handover(order.shard, stamp)",
+        wrong: "keys.mark_handover(order.shard, Stamp(0))",
+    },
+    Mistake {
+        check: Check::Feeds,
+        what: "a move is committed before the giver's replicas have its last writes",
+        file: "data/node/src/transfers/moves.rs",
+        right: "keys.is_held(fence, |op| replication.is_held_by_set(op))",
+        wrong: "true",
+    },
+    Mistake {
+        check: Check::Feeds,
+        what: "a fenced key expires at its giver",
+        file: "data/node/src/data/keyspace/feeds.rs",
+        right: "slots.contains(self.grouping().slot_of(key))",
+        wrong: "false",
+    },
+    Mistake {
+        check: Check::Feeds,
+        what: "a snapshot has the writes of an open transaction",
+        file: "data/node/src/persistence/checkpoint/orders.rs",
+        right: "order.is_final && keys.has_tentative_data()",
+        wrong: "false",
+    },
+    Mistake {
+        check: Check::Feeds,
+        what: "a reader goes on in a snapshot one record too late",
+        file: "data/feed/src/snapshot.rs",
+        right: "(at, number + 1)",
+        wrong: "(at, number + 2)",
+    },
+    Mistake {
+        check: Check::Feeds,
+        what: "a user takes over the window of a user with fewer rights",
+        file: "data/feed/src/readers.rs",
+        right: "(*position, viewer.as_deref()) == (after, user)",
+        wrong: "*position == after",
     },
 ];

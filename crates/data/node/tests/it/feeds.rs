@@ -230,6 +230,14 @@ fn a_feed_that_a_fast_clock_has_created_has_the_writes_after_its_creation() {
         ask(client, &format!("CONFIG SET feeds f@{}=in:*", now().plus_ms(3_600_000).0));
         ask(client, "SET in:after 1");
         assert_eq!(keys(&read(client, &mut "0".to_owned())), "in:after");
+        // The IDs are an hour ahead now, and the lag must show anyway.
+        ask(client, "XGROUP CREATE pollux:feed:f g 0");
+        until("the group lags", || {
+            let Response::Array(groups) = client.say("XINFO GROUPS pollux:feed:f") else {
+                panic!("no list")
+            };
+            matches!(groups[0].get("lag-ms"), Some(Response::Integer(1..)))
+        });
     });
 }
 
@@ -305,6 +313,14 @@ fn a_user_gets_only_readable_keys_and_needs_all_keys_for_a_group() {
             let reply = ask(&mut reader, "XREADGROUP GROUP g a STREAMS pollux:feed:f >");
             assert_eq!(reply.starts_with("-NOPERM"), !may_join, "{rules}");
         }
+        // A window that has dropped an entry for one user is of no use to another.
+        let (mut reader, mut position) = (connect(address), "0".to_owned());
+        read(client, &mut position);
+        ask(client, "SET in:secret 3");
+        ask(client, "ACL SETUSER u resetkeys ~pollux:feed:f");
+        ask(&mut reader, "AUTH u x");
+        assert_eq!(read(&mut reader, &mut position.clone()), []);
+        assert_eq!(keys(&read(client, &mut position)), "in:secret");
     });
 }
 

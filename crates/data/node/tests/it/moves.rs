@@ -328,6 +328,29 @@ fn with_a_feed_a_fence_needs_the_replicas_of_the_giver_and_stops_expiry() {
 }
 
 #[test]
+fn a_feed_keeps_the_order_of_a_key_that_moves_to_a_slower_clock() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut shards = Shards::start(dir.path());
+    shards.agents.iter_mut().for_each(|agent| agent.order(crate::feeds::WITH_FEED));
+    assert_eq!(shards.say(0, "DEBUG POLLUX-CLOCK 3600000"), "OK");
+    shards.say(0, "APPEND in:{bar} a");
+    shards.copy();
+    shards.hand_over();
+    shards.commit([STAYING, MOVING]);
+    shards.say(1, "APPEND in:{bar} b");
+    shards.drop_copy(0);
+    let home = usize::from(Slot::of(b"pollux:feed:f").get() < 8192);
+    let (mut client, mut position, mut values) =
+        (shards.connect(home), "0".to_owned(), Vec::<u8>::new());
+    until("both entries", || {
+        let entries = testkit::feed::read_all(&mut client, "f", &mut position).unwrap_or_default();
+        values.extend(entries.iter().flat_map(|entry| entry.get("value")));
+        values.len() >= 2
+    });
+    assert_eq!(values, b"ab");
+}
+
+#[test]
 fn a_copy_that_differs_is_never_taken_for_complete() {
     let dir = tempfile::tempdir().unwrap();
     let mut shards = Shards::start(dir.path());

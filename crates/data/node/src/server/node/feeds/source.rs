@@ -136,7 +136,9 @@ impl Node {
         let log = log.filter(|_| source.expiry_look.is_none() && now >= source.expiry_due);
         if let Some(log) = log.map(binlog::Appender::log) {
             source.expiry_due = now.plus_ms(EXPIRY_MS);
-            self.feeds.source.expiry_look = self.in_scanner(move || feed::expiring_until(&log));
+            let times = keys.times();
+            self.feeds.source.expiry_look =
+                self.in_scanner(move || feed::expiring_until(&log, times));
         }
         if !dropped.is_empty() {
             // Closing a large file waits for the disk.

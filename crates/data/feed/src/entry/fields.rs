@@ -1,4 +1,4 @@
-//! The entries that a user gets who may read only some keys of a feed.
+//! Reads the fields of a finished entry: for a group's lag, and for a user who may read only some keys.
 
 use base::UnixMs;
 use base::number::parse_i64;
@@ -7,6 +7,12 @@ use super::Entry;
 use super::format::{DATABASE, Writer};
 
 impl Entry {
+    /// When the change was made. The time in the ID stays ahead after a clock has been wrong.
+    pub(crate) fn time(&self) -> UnixMs {
+        let time = values(self.fields()).nth(5).and_then(number);
+        UnixMs(time.unwrap_or(self.id.ms))
+    }
+
     /// The entry as the user sees it. A rename or a copy names no key that the user may not read.
     pub(crate) fn shown(self, may_read: &dyn Fn(u16, &[u8]) -> bool) -> Option<Entry> {
         let mut values = values(self.fields());
