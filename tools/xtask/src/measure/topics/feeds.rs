@@ -102,17 +102,18 @@ fn keep_up(lab: &Lab, setup: Setup) -> Result<Figures> {
     let mut write =
         |count| Ok(clients.run(&request, &mut numbers, 16, Length::Requests(count)).map(drop)?);
     let rounds = lab.size.pick(1, 10, 10);
-    let (count, mut pids, workers) =
+    let (count, pids, workers) =
         (rounds * ROUND, instance.pids(), instance.site().pids_of("transfer"));
     let mut write_all = |wait_for: &dyn Fn(u64)| {
         (0..rounds).try_for_each(|round| write(ROUND).map(|()| wait_for(round * ROUND)))
     };
     // The worker runs seconds after the writes, so its time is spread over all writes.
-    pids.retain(|pid| !workers.contains(pid));
     let cpu = |work: &mut dyn FnMut() -> Result<()>| {
-        let before = Reading::take(&pids);
+        let before = [Reading::take(&pids), Reading::take(&workers)];
         work().and_then(|()| instance.settle())?;
-        anyhow::Ok(Reading::take(&pids).since(&before, |it| it.cpu) * 1e6 / count as f64)
+        let all = Reading::take(&pids).since(&before[0], |it| it.cpu);
+        let of_workers = Reading::take(&workers).since(&before[1], |it| it.cpu);
+        anyhow::Ok((all - of_workers) * 1e6 / count as f64)
     };
     // A shared machine changes its speed within seconds, so many short phases alternate.
     let (before, pairs) = (Reading::take(&workers), lab.size.pick(1, 24, 60));
