@@ -213,9 +213,10 @@ fn copy_tree(root: &Path, tree: &Path) -> Result<()> {
     put(&tree.join("Cargo.toml"), manifest.as_bytes())?;
     put(&tree.join("Cargo.lock"), &fs::read(root.join("Cargo.lock"))?)?;
     copy_folder(&root.join("crates"), Path::new(""), &tree.join("crates"))?;
-    // Tests link the first two, and run the targets of the fuzzer.
-    let tools = ["tools/testkit", "tools/workspace-hack", "tools/fuzz/src"];
-    tools.iter().try_for_each(|folder| copy_folder(root, Path::new(folder), tree))
+    // Tests link the first three, run the targets of the fuzzer, and include a file of the last folder.
+    let folders =
+        ["tools/testkit", "tools/tidy", "tools/workspace-hack", "tools/fuzz/src", "tests/released"];
+    folders.iter().try_for_each(|folder| copy_folder(root, Path::new(folder), tree))
 }
 
 /// Files that are the same stay untouched, and with them what was built; what is no longer there goes from the copy as well.

@@ -132,9 +132,13 @@ fn a_snapshot_and_the_later_changes_rebuild_the_data_from_any_position() {
                 client.say(command);
             }
             for _ in 0..10 {
-                let line = format!("XREAD COUNT 7 BLOCK 0 STREAMS pollux:feed:f {position}");
-                // The reply to the first command counts as lost, so the second needs a new window.
-                let [lost, batch] = [(); 2].map(|()| entries(client, &line));
+                // The first reply counts as lost. Its window has gone further, so the second command needs a new window.
+                let [lost, batch] = [8, 7].map(|count| {
+                    entries(
+                        client,
+                        &format!("XREAD COUNT {count} BLOCK 0 STREAMS pollux:feed:f {position}"),
+                    )
+                });
                 assert!(lost[0].id == batch[0].id || batch[0].get("cause") == b"snapshot");
                 batch.iter().for_each(|entry| assert!(copy.apply(entry)));
                 position.clone_from(&batch[batch.len() - 1].id);
