@@ -60,7 +60,12 @@ function groups(row) {
   const lines = row.groups.map(({ name, error, risk, lag_ms: lag, pending, consumers }) => {
     const behind = lag > 0 ? `lags ${format.duration(lag)}` : "no lag";
     const text = `${behind}, ${format.count(pending)} pending, ${format.plural(consumers, "consumer")}`;
-    return h("span", { class: "block" }, `${name}: `, error ? badge("down", error) : risk ? badge("look", `${text}; ${risk}`) : text);
+    return h(
+      "span",
+      { class: "block" },
+      `${name}: `,
+      error ? badge("down", error) : risk ? badge("look", `${text}; ${risk}`) : text,
+    );
   });
   const warnings = (row.warnings ?? []).map((text) => h("span", { class: "muted block" }, prose(text)));
   return lines.length + warnings.length > 0 ? [lines, warnings] : "–";
