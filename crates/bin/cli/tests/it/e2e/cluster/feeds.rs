@@ -109,10 +109,12 @@ fn readers_rebuild_the_data_while_the_instance_is_scaled_regroups_and_fails_over
             BTreeSet::from_iter(set_keys(&site, "users", since, 20)),
             BTreeSet::from_iter(keys)
         );
-    });
-    until("the group has no lag", || {
-        let feeds: Value = serde_json::from_str(&site.run_line("feed list --json")).unwrap();
-        feeds[0]["groups"][0]["lag_ms"] == 0
+        // The consumers must still run: one may have died between its last entry and its acknowledgement.
+        let _paused = clients.pause();
+        until("the group has no lag", || {
+            let feeds: Value = serde_json::from_str(&site.run_line("feed list --json")).unwrap();
+            feeds[0]["groups"][0]["lag_ms"] == 0 && feeds[0]["groups"][0]["pending"] == 0
+        });
     });
 }
 
